@@ -25,7 +25,6 @@ _SIGNS: Final = {"sent": ">", "received": "<", "fault": "!"}
 @url_option
 def frames(link: str, duration: str, with_hex: bool, url: str) -> None:  # noqa: FBT001 - as click hands it over
     """Print the traffic of LINK of a running gateway in words, until Ctrl-C."""
-
     raise SystemExit(show_frames(link, for_s=parse_duration_ns(duration) / 1e9, with_hex=with_hex, url=url))
 
 

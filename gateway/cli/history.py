@@ -89,7 +89,6 @@ def history(
     state: Path | None,
 ) -> None:
     """Show past values of TAG... (DEVICE/TAG; `*` is any text), or with --every their aggregates."""
-
     words = {"from": begin, "to": end, "every": every, "offset": offset, "zone": zone, "with": functions}
     raise SystemExit(show_history(tags, words, limit=limit, form=form, url=url, state=state))
 
@@ -174,7 +173,6 @@ def _is_among(pattern: str, names: Iterable[str]) -> bool:
 
 def ask_gateway(url: str, tags: Sequence[str], words: Mapping[str, str]) -> Iterator[HistoryAnswer]:
     """Page after page. Raises `GatewayError` with what the gateway said, or why it cannot be asked."""
-
     from gateway.terminal.http_client import open_connection
 
     connection, base = open_connection(url, timeout_s=ANSWER_TIMEOUT_S)
@@ -254,9 +252,9 @@ def _decoded(base: str, body: bytes) -> HistoryAnswer:
 
 
 def _reason(code: int, body: bytes) -> str:
-    from gateway.api.answers import Refusal
+    from gateway.api.request import ErrorBody
 
     try:
-        return msgspec.json.decode(body, type=Refusal).error
+        return msgspec.json.decode(body, type=ErrorBody).error
     except msgspec.DecodeError:
         return f"found an answer {code}, expected 200: {body[:200]!r}"

@@ -33,7 +33,6 @@ def journal() -> None:
 @click.option("--after", metavar="EPOCH/NUMBER", default="0/0", help="Only records after this one.")
 def journal_dump(directory: Path, device: str | None, after: str) -> None:
     """Print every record of the journal in DIR (a state directory) as a line of JSON; exit 1 if damaged."""
-
     raise SystemExit(dump(directory, device=device, after=parse_position(after)))
 
 
@@ -42,7 +41,6 @@ def journal_dump(directory: Path, device: str | None, after: str) -> None:
 @click.option("--verify", "is_verified", is_flag=True, help="Read every record, and show epochs.")
 def journal_stat(directory: Path, is_verified: bool) -> None:  # noqa: FBT001 - click hands flags over as they are
     """Show what the journal in DIR (a state directory) contains; exit 1 if it is damaged."""
-
     raise SystemExit(stat(directory, is_verified=is_verified))
 
 

@@ -26,7 +26,6 @@ def test_maps(names: tuple[str, ...], config: Path | None) -> None:
 
     Default: all maps, and the configuration in this directory. The exit code is 1 if a case fails.
     """
-
     raise SystemExit(check_cases(names, configuration(config)))
 
 

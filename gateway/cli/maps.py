@@ -37,7 +37,6 @@ def maps_(name: str | None, files: tuple[Path, ...], config: Path | None) -> Non
     With FILEs, list the places in these documents that the map NAME does not carry over. The exit code is 1
     if it drops a place that it does not list as ignored, or refuses a document.
     """
-
     where = configuration(config)
     if name is None:
         print_maps(where)

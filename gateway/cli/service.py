@@ -113,7 +113,6 @@ def reload_gateway(state: Path, pid: int) -> None:
 
     A gateway of an earlier release, or one without a control socket, gets SIGHUP and reports no result.
     """
-
     from gateway.aio.control_socket import SOCKET
     from gateway.api.reload import RELOAD_PATH, ReloadResult
     from gateway.terminal.http_client import SocketConnection

@@ -57,7 +57,6 @@ the same before you send it to somebody: it has names, addresses and values of t
 @url_option
 def support(file: Path, config: Path | None, url: str) -> None:
     """Pack status, logs, versions and configuration into FILE (zip), without passwords and keys."""
-
     write_support(file, config=config, url=url)
 
 
@@ -128,7 +127,6 @@ def _versions() -> Part:
 
 def _answers(url: str) -> Part:
     """Of the running gateway, one connection for each: a page that fails does not cost the others."""
-
     from gateway.terminal.http_client import open_connection
 
     for name, path in ANSWERS.items():

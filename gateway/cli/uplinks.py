@@ -51,7 +51,6 @@ def uplinks(context: click.Context, as_json: bool, url: str) -> None:  # noqa: F
 @state_option()
 def refused(as_json: bool, state: Path | None) -> None:  # noqa: FBT001 - as click hands it over
     """List the topics that have refused messages on disk, with their number and the reason."""
-
     write_out("\n".join(list_refused(state, as_json=as_json)))
 
 
@@ -65,7 +64,6 @@ def refused(as_json: bool, state: Path | None) -> None:  # noqa: FBT001 - as cli
 @_change
 def resend(uplink: str, topics: tuple[str, ...], state: Path | None, **fields: str) -> None:
     """Retry the refused messages of these topics now, or of all topics. The request is audited."""
-
     done = change_refused(state, {"do": "resend", "uplink": uplink, "topic": topics, **fields})
     write_out(f"retrying {done}; `gateway uplinks refused` shows what is left")
 
@@ -75,7 +73,6 @@ def resend(uplink: str, topics: tuple[str, ...], state: Path | None, **fields: s
 @_change
 def discard(uplink: str, topics: tuple[str, ...], state: Path | None, *, is_all: bool, **fields: str) -> None:
     """Delete the refused messages of these topics for good. The request is audited."""
-
     if is_all == bool(topics):
         raise click.UsageError("expected either topics or --all")
     write_out(

@@ -31,7 +31,6 @@ def settle(write: str | None, decision: Literal["write", "drop"] | None, state: 
     Their keys are locked until the other site is reached. If that lasts too long, `settle NAME write` makes
     the write here, and `settle NAME drop` drops it: ask the other site what it has. The audit says who did.
     """
-
     if write is None:
         for line in promises(state):
             echo(line)
@@ -45,7 +44,6 @@ def settle(write: str | None, decision: Literal["write", "drop"] | None, state: 
 @_STATE
 def leads(state: Path | None) -> None:
     """Show which site writes the keys of each rule with `lead`, and the writes that are set aside here."""
-
     for line in lead_lines(state):
         echo(line)
 
@@ -73,7 +71,6 @@ def take_over(keys: str, state: Path | None, *, yes: bool) -> None:
 @_STATE
 def give_back(keys: str, state: Path | None) -> None:
     """Return KEYS to the site that the rule names, once that has everything. Run this where they are led."""
-
     echo(change_lead(keys, "give-back", state, lambda _: False))
 
 

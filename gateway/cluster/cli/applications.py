@@ -61,7 +61,6 @@ def add(name: str, may: tuple[str, ...], state: Path | None, **limits: str | Non
 
     gateway app add mes --may "read,write recipes/*" --may "command press/sp"
     """
-
     for line in remove_application(name, may, limits, state):
         echo(line)
 
@@ -71,7 +70,6 @@ def add(name: str, may: tuple[str, ...], state: Path | None, **limits: str | Non
 @_STATE
 def list_applications(state: Path | None, *, as_json: bool) -> None:
     """List all applications: what they may do, use, and until when."""
-
     write_out("\n".join(listed(state, as_json=as_json)))
 
 
@@ -82,7 +80,6 @@ def list_applications(state: Path | None, *, as_json: bool) -> None:
 @_STATE
 def change(name: str, may: tuple[str, ...], state: Path | None, **limits: str | None) -> None:
     """Change what NAME may do, and how much. What is not named stays."""
-
     echo(remove_application(name, may, limits, state))
 
 
@@ -98,7 +95,6 @@ def change(name: str, may: tuple[str, ...], state: Path | None, **limits: str | 
 @_STATE
 def rotate(name: str, keep_old: str, state: Path | None) -> None:
     """Make a new secret for NAME, and print it once. An application that was revoked gets in again."""
-
     for line in remove_application(name, keep_old, state):
         echo(line)
 
@@ -108,7 +104,6 @@ def rotate(name: str, keep_old: str, state: Path | None) -> None:
 @_STATE
 def revoke(name: str, state: Path | None) -> None:
     """End secrets and tokens of NAME at all gateways, and its streams. `rotate` lets it in again."""
-
     echo(remove_application(name, state))
 
 
@@ -117,7 +112,6 @@ def revoke(name: str, state: Path | None) -> None:
 @_STATE
 def remove(name: str, state: Path | None) -> None:
     """Remove NAME. What it has written stays."""
-
     echo(remove_application(name, state))
 
 

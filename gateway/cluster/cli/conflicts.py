@@ -29,7 +29,6 @@ def conflicts(state: Path | None, *, as_json: bool) -> None:
     Each site keeps its own value until `gateway cluster resolve KEY SITE` decides. Also lists changes
     that cannot be sent or applied, and fields in which one of two changes has won.
     """
-
     for line in listed(state, as_json=as_json):
         echo(line)
 
@@ -40,7 +39,6 @@ def conflicts(state: Path | None, *, as_json: bool) -> None:
 @_STATE
 def resolve(key: str, site: str, state: Path | None) -> None:
     """Let what SITE has of KEY count for all sites. That site must be reached. The audit says who decided."""
-
     echo(resolve_conflict(key, site, state))
 
 

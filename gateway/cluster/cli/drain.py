@@ -28,7 +28,6 @@ def drain(state: Path | None, *, undo: bool) -> None:
     Programs hear which other gateways there are, calls under way end, and watches go on elsewhere from where
     they were. Devices, uplinks and the gateway's part in the cluster stay as they are.
     """
-
     for line in change(state, is_drained=not undo):
         echo(line)
 

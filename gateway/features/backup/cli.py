@@ -58,7 +58,6 @@ def backup(
     is_list: bool,  # noqa: FBT001
 ) -> None:
     """Copy configuration, journal and audit into FILE. The gateway can keep running."""
-
     if is_list:
         list_backup(file, passphrase_file=passphrase_file)
     else:
@@ -93,7 +92,6 @@ def restore_command(
     finish_reset: bool,  # noqa: FBT001
 ) -> None:
     """Restore configuration and state from the backup FILE. The gateway must be stopped."""
-
     if finish_reset:
         finish_factory_reset(config=config, state=state)
         return

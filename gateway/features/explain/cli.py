@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from gateway.core.point import Point, Value
     from gateway.core.quality import Quality
     from gateway.core.way import Shown
-    from gateway.features.explain.api import Explanation, Message, Question
+    from gateway.features.explain.payloads import Explanation, Message, Question
     from gateway.features.explain.what_if import Shown as Outcome
     from gateway.terminal.console import Console
 
@@ -49,7 +49,7 @@ def explain(
 ) -> None:
     """Show each step from the device to the messages for TAG (DEVICE/TAG): live, from the running gateway, or
     with the configuration in DIR and a given value."""
-    from gateway.features.explain.api import Question
+    from gateway.features.explain.payloads import Question
 
     question = Question(tag=tag, raw=raw, value=value, write=write)
     raise SystemExit(explain_tag(question, site=site, url=url, as_json=as_json))
@@ -64,7 +64,6 @@ def what_if_command(words: tuple[str, ...], config: Path | None, url: str) -> No
 
     Nothing is written.
     """
-
     show_what_if(words, config=config, url=url)
 
 
@@ -73,7 +72,7 @@ def explain_tag(question: Question, *, site: Path | None, url: str, as_json: boo
 
     Returns the exit code: 1 where a command would be refused.
     """
-    from gateway.features.explain.api import checked
+    from gateway.features.explain.payloads import checked
     from gateway.terminal.console import Console
 
     try:
@@ -89,7 +88,7 @@ def explain_tag(question: Question, *, site: Path | None, url: str, as_json: boo
 
 def ask(url: str, question: Question) -> Explanation:
     """What the gateway at `url` says."""
-    from gateway.features.explain.api import PATH, Explanation
+    from gateway.features.explain.payloads import PATH, Explanation
     from gateway.terminal.gateway_client import GatewayClient
 
     fields = {name: text for name, text in msgspec.structs.asdict(question).items() if text is not None}

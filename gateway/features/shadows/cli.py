@@ -146,7 +146,6 @@ def apply_configuration(
     state: Path | None, config: Path | None, *, timeout_s: int, anyway: bool
 ) -> Iterator[str]:
     """Yield progress until the change is kept. Raises `GatewayError` if it is refused or rolled back."""
-
     from gateway.config.files import main_file
     from gateway.features.shadows.configuration import NOTHING_STAGED, staged_files
     from gateway.features.shadows.configuration_api import PATH as CHANGE_PATH

@@ -35,7 +35,6 @@ def local(state: Path | None, *, as_json: bool) -> None:
 
     It works also where neither gateway nor agent runs. Exits with 1 where something needs attention.
     """
-
     if not show(local_view(state), as_json=as_json):
         raise SystemExit(1)
 
@@ -44,7 +43,6 @@ def local(state: Path | None, *, as_json: bool) -> None:
 @_STATE
 def ask_now(state: Path | None) -> None:
     """Ask the server for updates, and show the result. Exits with 1 where the server is not reached."""
-
     view = ask_agent(state, "ask-now")
     show(view)
     if view.contact_trouble:
@@ -60,7 +58,6 @@ def update_now(number: str, state: Path | None) -> None:
     It waits for no turn or cheap hour, but for the roll-out's first moment. Run by root, it also waits for
     no window.
     """
-
     write_out("\n".join(update_lines(install_now(state, number))))
 
 

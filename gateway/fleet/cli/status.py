@@ -52,7 +52,6 @@ def status(words: tuple[str, ...], state: Path | None, *, is_all: bool, as_json:
     WORDS list the gateways that have them in their name, group, site, versions or reasons. Exits with 1 where
     a roll-out is stopped.
     """
-
     view = fleet_view(state, words, is_all=is_all or as_json)
     write_out(status_json(view) if as_json else "\n".join(status_lines(view, is_all=is_all, words=words)))
     if any(rollout.state == "stopped" for rollout in view.rollouts):
@@ -65,7 +64,6 @@ def status(words: tuple[str, ...], state: Path | None, *, is_all: bool, as_json:
 @_STATE
 def stop(number: str, why: str, state: Path | None) -> None:
     """Stop the roll-out NUMBER. Gateways that are under way end their update."""
-
     echo(steer(state, "stop", number, why=why))
 
 
@@ -76,7 +74,6 @@ def stop(number: str, why: str, state: Path | None) -> None:
 @_STATE
 def resume(number: str, why: str, state: Path | None, *, retry: bool) -> None:
     """Let the roll-out NUMBER go on. Its failures count from zero again."""
-
     echo(steer(state, "resume", number, why=why, retry="yes" if retry else "no"))
 
 
@@ -86,7 +83,6 @@ def resume(number: str, why: str, state: Path | None, *, retry: bool) -> None:
 @_STATE
 def send_back(number: str, why: str, state: Path | None) -> None:
     """Send the gateways that run roll-out NUMBER back to what they ran before. This ends the roll-out."""
-
     echo(steer(state, "return", number, why=why))
 
 
@@ -96,7 +92,6 @@ def send_back(number: str, why: str, state: Path | None) -> None:
 @_STATE
 def shut_out(name: str, why: str, state: Path | None) -> None:
     """The gateway NAME gets nothing more from the server. It comes back only by pairing anew."""
-
     ask_server(state, "shut-out", type(None), gateway=name, why=why)
     echo(f"{name} is shut out. Change the passwords that it knew.")
 
@@ -106,7 +101,6 @@ def shut_out(name: str, why: str, state: Path | None) -> None:
 @_STATE
 def audit(state: Path | None, *, as_json: bool) -> None:
     """Show what people did to the fleet and what its server decided, oldest first."""
-
     write_out("\n".join(audit_lines(state, as_json=as_json)))
 
 
@@ -116,7 +110,6 @@ def audit(state: Path | None, *, as_json: bool) -> None:
 @_STATE
 def log(name: str, wait_s: float, state: Path | None) -> None:
     """Print the log of the gateway NAME. Its agent uploads it after its next report."""
-
     write_out(fetch_file(state, name, "log", wait_s).decode(errors="replace").rstrip("\n"))
 
 
@@ -127,7 +120,6 @@ def log(name: str, wait_s: float, state: Path | None) -> None:
 @_STATE
 def support(name: str, file: Path, wait_s: float, state: Path | None) -> None:
     """Write the support file of the gateway NAME to FILE (zip). It arrives after the next report."""
-
     save_support_file(state, name, file, wait_s)
     echo(f"wrote {file}")
 

@@ -58,7 +58,6 @@ def export_command(
     Without options it has everything for all groups. Options may be repeated. Reports are taken from the
     stick, and from the fleet server on this machine.
     """
-
     export_stick(repository, stick, groups=groups, gateways=gateways, state=state, force=force)
 
 
@@ -90,7 +89,6 @@ def hand_in(stick: Path, fingerprints: tuple[str, ...], state: Path | None) -> N
     A gateway that the server does not know is admitted only with the fingerprint that it showed when it
     joined. Exits with 1 where a report was not taken.
     """
-
     hand_in_reports(stick, fingerprints, state)
 
 

@@ -70,7 +70,6 @@ def documents() -> None:
 @_STATE
 def status(as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as click hands it over
     """Show where documents come from and what waits for each destination, since when, and why."""
-
     write_out("\n".join(queues(directory, as_json=as_json)))
 
 
@@ -93,7 +92,6 @@ def status(as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as 
 @_STATE
 def list_(as_json: bool, directory: Path | None, destination: str | None, **query: Any) -> None:  # noqa: FBT001
     """List documents without their contents, oldest first: what each one is, and its result."""
-
     write_out("\n".join(listed(directory, {**query, "for": destination}, as_json=as_json)))
 
 
@@ -105,7 +103,6 @@ def show(id_: str, why: str, by: str, directory: Path | None) -> None:
 
     `documents: readers` in the configuration says who may. The audit says who did.
     """
-
     found = content(directory, {"id": id_, "by": by, "why": why})
     if sys.stdout.isatty():
         echo(as_text(found))

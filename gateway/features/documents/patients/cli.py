@@ -43,7 +43,6 @@ def patients(context: click.Context, as_json: bool, directory: Path | None) -> N
 @_STATE
 def confirm(device: str, number: str, authority: str, at: str, by: str, directory: Path | None) -> None:
     """Say that DEVICE measures the patient with this NUMBER. Default: the one who lies in its bed."""
-
     fields = {"do": "confirm", "device": device, "number": number, "authority": authority, "at": at, "by": by}
     echo(ask(directory, fields))
 
@@ -55,7 +54,6 @@ def confirm(device: str, number: str, authority: str, at: str, by: str, director
 @_STATE
 def release(device: str, at: str, by: str, directory: Path | None) -> None:
     """Say that DEVICE was taken from its patient."""
-
     echo(ask(directory, {"do": "release", "device": device, "at": at, "by": by}))
 
 
