@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from gateway.aio.clock import SystemClock
 from gateway.client.simulate.site import SimulatedSite
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.core.clock import TrustedClock
 from gateway.core.point import Value
@@ -43,7 +44,7 @@ class DocumentCount:
 async def simulate(folder: Path) -> None:
     """Until the process is ended."""
     site, count = load(folder / "site", kinds()), DocumentCount()
-    if (documents := site.documents) is not None:  # folders and uplinks have no peer
+    if (documents := site.section(DocumentsSpec)) is not None:  # folders and uplinks have no peer
         sources = {name: end for name, end in documents.sources.items() if end.driver != "uplink"}
         destinations = {name: end for name, end in documents.destinations.items() if end.driver != "folder"}
         site = replace(site, documents=replace(documents, sources=sources, destinations=destinations))

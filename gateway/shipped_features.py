@@ -35,3 +35,26 @@ SHIPPED_COMMANDS: Final = {
     "fleet": ("fleet",),
 }
 """The commands of each feature, so that a command of a missing feature can say so."""
+
+SECTION_ORDER: Final = (
+    *(
+        "version",
+        "gateway",
+        "include",
+        "http",
+        "journal",
+        "cluster",
+        "cache",
+        "storage",
+        "sites",
+        "documents",
+    ),
+    *("alarms", "sync", "analyze", "console", "notify", "fleet"),
+)
+"""The order in which messages and the schema list sections, and in which those of features are read.
+
+Of two sections with the same topic, the later one has the error. Sections of other packages come last.
+"""
+
+TAG_KEYS: Final = {"alarm": "alarms"}
+"""Keys of every tag and device that have no effect without a feature, each with the feature's name."""

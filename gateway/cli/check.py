@@ -45,7 +45,7 @@ def check(config: Path) -> None:
             compiled = compile_site(report.site)
             for link in compiled.links.values():
                 warnings += link.warnings if isinstance(link, DoubtfulLink) else ()
-            warnings += report.site.located(dead_ends(report.site, compiled.alarms))
+            warnings += report.site.located(dead_ends(compiled))
             for name, uplink in compiled.uplinks.items():
                 if isinstance(uplink, HasRemark) and (remark := uplink.remark()):
                     notes.append(f"uplink {name}: {remark} (note)")

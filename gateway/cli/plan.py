@@ -117,7 +117,7 @@ def print_plan(compiled: Compiled, costs: list[LinkCost], *, answer_ns: int) -> 
         *report_lines(compiled),
         *server_lines(compiled),
         *uplink_lines(compiled),
-        *bridge_lines(compiled),
+        *bridge_lines(compiled.site, compiled.bridges),
         *history_lines(compiled),
         *collect(lambda hooks: hooks.plan_lines(compiled)),
     ):

@@ -9,7 +9,11 @@ from typing import Annotated, Final, Literal
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
 from gateway.config.certificate_keys import all_or_none_problems
+from gateway.config.faults import locate
+from gateway.config.links import named_files
 from gateway.config.model import Model
+from gateway.config.networks import is_local
+from gateway.config.reading import Reading
 from gateway.config.scalars import shown
 from gateway.config.values import Duration, FileRef, Host, HostPort, fault
 from gateway.core.errors import Problem
@@ -120,3 +124,32 @@ class ClusterSection(Model):
                 yield Problem((key,), f"{key} with {self.algorithm}", "it with pbft only")
             elif self.algorithm == "pbft" and not is_given:
                 yield Problem((), f"no '{key}'", f"{key}: `gateway cluster key` makes keys for pbft")
+
+
+def read_cluster(reading: Reading) -> ClusterSection | None:
+    """Return the section. Its paths stay relative to the directory of the main file."""
+    cluster = reading.model(ClusterSection)
+    if cluster is None:
+        return None
+    result, root = reading.result, reading.host.root
+    result.elects_leader = True
+    for rule in reading.host.commands:
+        if rule.model.when == "leading" and cluster.algorithm == "pbft":  # a lying member can always lead
+            place = locate(root, (*rule.path, "when"), root.place)
+            reading.faults.add((place, "leading with pbft", "always: one that leads may lie there"))
+    watch_tls_files(reading, cluster, (cluster.ca, cluster.cert, cluster.key_file))
+    address = cluster.listen or cluster.members[cluster.member]
+    result.start_settings = cluster.model_copy(update={"members": {}}), address
+    if cluster.ca is None and not is_local(address.host):
+        found = f"a member on {address} without TLS: anybody may take part, and write"
+        expected = "ca, cert and key_file, or a network of the members' own"
+        result.open_doors.append(Problem((reading.key,), found, expected))
+    return cluster
+
+
+def watch_tls_files(reading: Reading, section: Model, names: Iterable[str | None]) -> None:
+    """Watch the given files for changes, and the section's certificates for their expiry."""
+    reading.result.files += [name for name in names if name is not None]
+    reading.result.certificates += [
+        (reading.key, name) for name, mark in named_files(section) if not mark.secret
+    ]

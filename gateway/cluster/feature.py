@@ -4,11 +4,25 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import CliCommand, Feature
+from gateway.core.feature import CliCommand, Feature, Section, ServiceEntry
 
 FEATURE: Final = Feature(
     contract=1,
     requires=("forecasts",),
+    sections={
+        "cluster": Section("config:ClusterSection", read="config:read_cluster"),
+        "cache": Section("cache.config:CacheSection", read="cache.config:read_cache"),
+        "storage": Section("storage.config:StorageSection", read="storage.config:read_storage"),
+        "sites": Section("storage.sites.config:SitesSection", read="storage.sites.config:read_sites"),
+    },
+    routes={
+        "/v1/cluster": "api:routes",
+        "/api/v1/cluster": "api:routes",
+        "/v1/applications": "storage.api.routes:socket_routes",
+        "/v1/sites": "storage.api.routes:socket_routes",
+        "/api/v1/applications": "storage.api.routes:console_routes",
+        "/api/v1/sites": "storage.api.routes:console_routes",
+    },
     pages=("pages:PAGES",),
     commands={
         "app": CliCommand("cli.applications:app", "several gateways"),
@@ -16,4 +30,20 @@ FEATURE: Final = Feature(
         "storage": CliCommand("cli.storage:storage", "several gateways"),
     },
     command_hooks="cli.hooks:Hooks",
+    services=(
+        ServiceEntry(name="cache", create="cache.service:create", section="cache", reads_files=True),
+        ServiceEntry(  # after the cache, which answers requests for keys where there is one
+            name="cluster",
+            create="embedded.service:create",
+            section="cluster",
+            needs_restart=True,
+            reads_files=True,
+        ),
+        ServiceEntry(
+            name="storage",
+            create="storage.service:create",
+            section="storage",
+            settings="storage.service:settings",
+        ),
+    ),
 )

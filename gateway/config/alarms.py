@@ -1,9 +1,8 @@
-"""What users write of alarms: `alarm` of a tag or a device, and the section `alarms`."""
+"""What users write of alarms: `alarm` of a tag or a device."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Annotated, Any, Final, Literal, TypeAlias
 
@@ -12,7 +11,6 @@ from pydantic import BeforeValidator, Field, GetCoreSchemaHandler, GetJsonSchema
 from pydantic_core import CoreSchema, core_schema
 
 from gateway.config.model import Model, Name
-from gateway.config.publish import Patterns
 from gateway.config.scalars import choice, one_of, shown
 from gateway.config.values import Deadband, Duration, Text, fault
 from gateway.core.alarms import SILENT
@@ -23,13 +21,6 @@ Priority: TypeAlias = Literal["low", "medium", "high", "urgent"]
 LIMITS: Final = ("low_low", "low", "high", "high_high")
 """Conditions that compare a number, in rising order of their limits."""
 _ABOVE: Final = ("high", "high_high")
-_SHELVE_MAX: Final = "30d"
-
-
-PLACEHOLDERS: Final = ("site", "gateway", "device", "tag", "condition", "priority")
-"""What a topic for alarms can name."""
-_PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
-_NOT_IN_TOPICS: Final = re.compile(r"[+#/\0]")
 
 
 class _OrNumber(msgspec.Struct, frozen=True):
@@ -276,70 +267,3 @@ def deadband_of(deadband: Deadband, value_range: tuple[float, float] | None) -> 
     if deadband.percent and value_range is not None:
         return (value_range[1] - value_range[0]) * deadband.percent / 100
     return deadband.absolute
-
-
-def topic_of(text: str, names: Mapping[str, str]) -> str:
-    """A topic with its placeholders filled in; a level whose placeholder is empty is left out."""
-    levels = [
-        _PLACEHOLDER.sub(lambda found: _NOT_IN_TOPICS.sub("_", names[found[1]]), level)
-        for level in text.split("/")
-        if not ((found := _PLACEHOLDER.fullmatch(level)) and not names[found[1]])
-    ]
-    return "/".join(levels)
-
-
-class AlarmPublish(Model):
-    """Where changes of alarms are sent."""
-
-    uplink: Name = Field(description="Name of the uplink.")
-    topic: Text = Field(
-        min_length=1,
-        description="Topic. It can contain {gateway}, {site}, {device}, {tag}, {condition} and {priority}. "
-        "An alarm of a device has no tag: the level with {tag} is left out.",
-    )
-    match: Patterns = Field(
-        ("*/*",),
-        description="Patterns of device/tag, as in `publish`. Alarms of a device itself match where the tag "
-        "is `*`.",
-    )
-    priority: Priority = Field("low", description="Lowest priority that is sent.")
-    qos: Literal[0, 1] | None = Field(None, description="MQTT quality of service. Default: the uplink's.")
-
-
-class AlarmCommands(Model):
-    """A topic on which people acknowledge, comment and shelve alarms."""
-
-    uplink: Name = Field(description="Name of the uplink.")
-    topic: Text = Field(
-        min_length=1, description="Topic of the commands. It can contain {gateway} and {site}."
-    )
-    reply: Text = Field("", description="Topic of the answers, which are JSON. Default: no answers.")
-    qos: Literal[0, 1] = Field(1, description="MQTT quality of service of the subscription and the answers.")
-
-
-class AlarmsSection(Model):
-    """Alarms of the whole gateway."""
-
-    publish: tuple[AlarmPublish, ...] = Field(
-        (), strict=False, description="Where changes of alarms are sent. Every matching rule applies."
-    )
-    commands: tuple[AlarmCommands, ...] = Field(
-        (), strict=False, description="Topics on which alarms are acknowledged, commented and shelved."
-    )
-    own: bool = Field(
-        True,
-        description="Whether there are alarms about the gateway itself: links, uplinks, disk, clock and "
-        "certificates. They come with a section `alarms`, `notify` or `console`.",
-    )
-    flood: int = Field(
-        10,
-        ge=0,
-        le=100_000,
-        description="More new alarms than this within ten minutes are a flood; 0: never.",
-    )
-    shelve_max_ns: Annotated[int, Duration("1m", _SHELVE_MAX)] = Field(
-        "24h",
-        validate_default=True,
-        alias="shelve_max",
-        description="Longest time that an alarm can be shelved.",
-    )

@@ -10,8 +10,8 @@ import msgspec
 from gateway.core.point import Point, of_device
 
 if TYPE_CHECKING:
-    from gateway.config.site import TagSpec
     from gateway.config.tag import Tag
+    from gateway.config.tag_spec import TagSpec
 
 
 class TemplateTags:

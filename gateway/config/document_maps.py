@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -10,8 +10,6 @@ from gateway.config.documents import DocumentMap, read_document_map
 from gateway.config.faults import Collector
 from gateway.config.maps import FLEET_DIRECTORY, OWN_DIRECTORY
 from gateway.config.sources import Sources
-from gateway.config.tree import Mapping, Scalar
-from gateway.config.tree import Sequence as List
 
 DIRECTORY: Final = "documents"  # in a folder of maps
 PATTERN: Final = "*/*.yaml"
@@ -47,13 +45,3 @@ class DocumentMaps:
                 one = self.load(name, Collector())
                 found |= dict.fromkeys((path, *(() if one is None else one.shared.files)))
         return [path for path in found if path.is_relative_to(self._own)]
-
-
-def names_in_routes(root: Mapping) -> Iterator[str]:
-    """The maps that the routes of a configuration name, whatever else is wrong with it."""
-    section = root.items.get("documents")
-    routes = section.items.get("routes") if isinstance(section, Mapping) else None
-    for route in routes.items if isinstance(routes, List) else ():
-        name = route.items.get("map") if isinstance(route, Mapping) else None
-        if isinstance(name, Scalar) and isinstance(name.value, str):
-            yield name.value

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, Final, Generic, Literal, NamedTuple, TypeVar
 
 import msgspec
-from pydantic import AfterValidator, Field, PlainValidator, WithJsonSchema
+from pydantic import Field, PlainValidator, WithJsonSchema
 
 from gateway.config.documents import DocumentMap
 from gateway.config.model import Model
 from gateway.config.models import TimeZone
 from gateway.config.patients import PatientsSection
 from gateway.config.scalars import shown
-from gateway.config.values import Duration, Size, fault
+from gateway.config.values import Size, fault
 
-_ADDRESS: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S+", re.ASCII)
 ANY_FILE: Final = "file"
 """The type of documents that nobody looks into."""
 UPLINK: Final = "uplink"
@@ -140,56 +138,6 @@ class DocumentRoute(Model):
         max_length=128,
         description="Name of a map: what it writes is sent instead of the document. Documents that the map "
         "does not apply to do not take this route.",
-    )
-
-
-def _system_address(text: str) -> str:
-    if not _ADDRESS.fullmatch(text):
-        raise fault(shown(text), "an address such as 'https://clinic.example/patients' or 'urn:oid:1.2.3'")
-    return text
-
-
-SystemAddress = Annotated[str, AfterValidator(_system_address)]
-
-
-class DocumentsSection(Model):
-    """Documents that pass through the gateway: messages, records and files."""
-
-    keep_ns: Annotated[int, Duration()] = Field(
-        "7d",
-        validate_default=True,
-        alias="keep",
-        description="How long documents stay after they were delivered, so that they can be sent again. Only "
-        "time in which the gateway runs counts.",
-    )
-    # Limit (Documents): All documents on disk.
-    # Beyond: Delivered documents are deleted early, the oldest first.
-    # Key: `max` of `documents`
-    max_bytes: Annotated[int, Size("10MB")] = Field(
-        "2GB",
-        validate_default=True,
-        alias="max",
-        description="Largest size of all documents on disk. Above it delivered documents are deleted early, "
-        "the oldest first.",
-    )
-    readers: Texts = Field(
-        None,
-        description="Users of this machine who may look at the content of documents with `gateway documents "
-        "show`. Default: nobody.",
-    )
-    patients: PatientsSection | None = Field(
-        None, description="Which patient has which device, for maps that write results of patients."
-    )
-    systems: dict[str, SystemAddress] = Field(
-        default_factory=dict,
-        description="URIs of the assigning authorities and code systems that messages name, for maps: "
-        '`{CLINIC: "https://clinic.example/patients"}`.',
-    )
-    sources: dict[Any, Any] = Field(default_factory=dict, description="Where documents come from.")
-    destinations: dict[Any, Any] = Field(default_factory=dict, description="Where documents go.")
-    routes: list[DocumentRoute] = Field(
-        default_factory=list,
-        description="Which documents go to which destinations. Default: all of them to every destination.",
     )
 
 

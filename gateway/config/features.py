@@ -16,6 +16,11 @@ from gateway.core.feature import CONTRACT, Feature
 from gateway.shipped_features import SHIPPED_FEATURES
 
 ENTRY_POINTS: Final = "edge_gateway.features"
+HOST_SINGLE: Final = ("version", "gateway", "include", "http", "journal", "console")
+HOST_NAMED: Final = ("links", "scan", "templates", "devices", "uplinks")
+HOST_LISTED: Final = ("publish", "commands", "expose", "bridge")
+HOST_SECTIONS: Final = (*HOST_SINGLE, *HOST_NAMED, *HOST_LISTED)
+"""The top-level keys that belong to no feature: written once, mappings of names, and lists."""
 
 
 class InstalledFeature(msgspec.Struct, frozen=True):
@@ -51,7 +56,13 @@ def features() -> Features:
         except PluginFault as error:
             unusable[name] = str(error)
             continue
+        if bare := next(
+            (key for key, item in feature.sections.items() if item.list_of and not item.read), None
+        ):
+            unusable[name] = f"feature {name} has the list '{bare}' without `read`"
+            continue
         taken = {key: owner for owner, sections in keys.items() if owner != name for key in sections}
+        taken |= dict.fromkeys(HOST_SECTIONS, "the gateway")
         if clash := next((key for key in feature.sections if key in taken), None):
             unusable[name] = f"feature {name} has the section '{clash}', which belongs to {taken[clash]}"
             continue

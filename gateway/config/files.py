@@ -6,6 +6,8 @@ from pathlib import Path
 from typing import Final
 
 from gateway.config.faults import Collector, unknown_key_expected
+from gateway.config.feature_sections import TopLevelKeys, top_level_keys
+from gateway.config.features import HOST_NAMED
 from gateway.config.reader import read
 from gateway.config.scalars import clip, shown
 from gateway.config.secret_marks import LEFT_OUT
@@ -15,25 +17,6 @@ from gateway.core.errors import ConfigError
 
 MAIN_FILE: Final = "gateway.yaml"
 FILES_MAX: Final = 1000
-NAMED: Final = ("links", "scan", "templates", "devices", "uplinks")
-LISTED: Final = ("publish", "commands", "expose", "bridge", "sync")
-SINGLE: Final = (
-    "version",
-    "gateway",
-    "http",
-    "journal",
-    "cluster",
-    "cache",
-    "storage",
-    "sites",
-    "documents",
-    "alarms",
-    "analyze",
-    "console",
-    "notify",
-    "fleet",
-)
-SECTIONS: Final = ("version", "gateway", "include", *SINGLE[2:], *NAMED, *LISTED)
 _WILD: Final = frozenset("*?[")
 
 
@@ -67,6 +50,7 @@ class _Files:
         self._sources = sources
         self._taken = taken
         self._seen: set[Path] = set()
+        self._keys: TopLevelKeys = top_level_keys()
         self.root = Mapping(FilePosition("", 1, 1))
 
     def take(self, path: Path, data: bytes) -> None:
@@ -84,7 +68,7 @@ class _Files:
         if not isinstance(node, Mapping):
             found = "an empty file" if node is None or is_null(node) else _shape(node)
             place = FilePosition(str(path), 1, 1) if node is None else node.place
-            self._faults.unreadable((place, found, f"sections: {', '.join(SECTIONS)}"))
+            self._faults.unreadable((place, found, f"sections: {', '.join(self._keys.known)}"))
             return
         if LEFT_OUT.encode() in data:
             _warn_of_left_out(node, self._faults)
@@ -98,9 +82,13 @@ class _Files:
             self._include(node.items["include"], path.parent)
 
     def _section(self, key: str, place: FilePosition, node: Node) -> None:
-        if key in SINGLE:
+        if key == "include":
+            return
+        if key in self._keys.unusable:  # its shape is unknown
+            self._collection(key, place, node)
+        elif key in self._keys.single:
             self._once(self.root, key, place, node, key)
-        elif key in NAMED:
+        elif key in HOST_NAMED:
             if isinstance(node, Mapping):
                 section = self._collection(key, place, Mapping(node.place))
                 assert isinstance(section, Mapping)
@@ -108,15 +96,17 @@ class _Files:
                     self._once(section, name, node.places[name], child, f"{key}.{name}")
             elif not is_null(node):
                 self._faults.add((node.place, _shape(node), "a mapping of names"))
-        elif key in LISTED:
+        elif key in self._keys.listed:
             if isinstance(node, Sequence):
                 section = self._collection(key, place, Sequence(node.place))
                 assert isinstance(section, Sequence)
                 section.items.extend(node.items)
             elif not is_null(node):
                 self._faults.add((node.place, _shape(node), "a list of rules (- …)"))
-        elif key != "include":
-            self._faults.add((place, f"unknown section '{clip(key)}'", unknown_key_expected(key, SECTIONS)))
+        else:
+            self._faults.add(
+                (place, f"unknown section '{clip(key)}'", unknown_key_expected(key, self._keys.known))
+            )
 
     def _collection(self, key: str, place: FilePosition, empty: Node) -> Node:
         if key not in self.root.items:

@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.config.features import features
 from gateway.config.hidden_secrets import (
     Span,
     assigned_secrets,
@@ -217,7 +218,11 @@ class _Search:
 
 def _has_webhooks(path: tuple[str, ...]) -> bool:
     """Return whether a place is in a section in which any stray URL may be a webhook."""
-    return bool(path) and path[0] in {"notify", "fleet"}
+    if not path:
+        return False
+    installed = features()
+    sections = (feature.declared.sections.get(path[0]) for feature in installed.usable)
+    return path[0] in installed.unusable_sections or any(item and item.has_webhooks for item in sections)
 
 
 def _fits(node: Leaf | Branch, shape: Shape) -> bool:

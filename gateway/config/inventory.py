@@ -7,8 +7,8 @@ from pathlib import Path
 
 import msgspec
 
-from gateway.config.document_maps import DocumentMaps, names_in_routes
 from gateway.config.faults import Collector
+from gateway.config.feature_sections import declared_sections, failure_of, is_shipped
 from gateway.config.files import main_file, read_files
 from gateway.config.kinds import Kinds
 from gateway.config.maps import Maps
@@ -51,7 +51,7 @@ def read_inventory(path: Path, kinds: Kinds) -> Inventory:
     own = len(taken)
     if faults.is_readable:
         taken += Maps.of_site(file, kinds.maps).use(root, faults)
-        taken += DocumentMaps(file.parent, kinds.maps).own_of(dict.fromkeys(names_in_routes(root)))
+        taken += _maps_of_features(root, file.parent, kinds)
     if not faults.is_readable:
         raise ConfigError("\n".join(hide_in_errors(faults.errors(), read_regular, kinds)))
     return Inventory(
@@ -62,6 +62,20 @@ def read_inventory(path: Path, kinds: Kinds) -> Inventory:
         maps=tuple(taken[own:]),
         kinds=kinds,
     )
+
+
+def _maps_of_features(root: Mapping, directory: Path, kinds: Kinds) -> Iterator[Path]:
+    for key, section in declared_sections().items():
+        if section.declared.maps and key in root.items:
+            try:
+                yield from section.feature.load(section.declared.maps)(root.items[key], directory, kinds)
+            except Exception as error:
+                if is_shipped(section.feature):
+                    raise
+                found = f"section '{key}', whose files are unknown: {failure_of(section.feature, error)}"
+                raise ConfigError(
+                    f"{root.places[key]}: found {found}, expected a feature that works"
+                ) from error
 
 
 def file_keys(kinds: Kinds, drivers: Iterable[str]) -> dict[str, bool]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 
@@ -41,6 +41,17 @@ class DocumentModels(msgspec.Struct, frozen=True, kw_only=True):
 
     source: type[SourceModel] | None = None
     destination: type[DestinationModel] | None = None
+
+
+class DriverEnds(msgspec.Struct, frozen=True):
+    """Marks a field of a section as a mapping from names to the drivers' sources or destinations."""
+
+    end: Literal["source", "destination"]
+
+    def models(self, drivers: Iterable[DocumentModels]) -> list[type[SourceModel | DestinationModel]]:
+        """Return the models that these drivers have for the field's entries."""
+        models = (driver.source if self.end == "source" else driver.destination for driver in drivers)
+        return [model for model in models if model is not None]
 
 
 class Kinds(msgspec.Struct, frozen=True, kw_only=True):

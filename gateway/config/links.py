@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
+from collections.abc import Iterator
 from collections.abc import Mapping as MappingOf
 from functools import cache
 from pathlib import Path
@@ -270,6 +271,14 @@ def with_files(model: ModelT, node: Node, place: FilePosition, faults: Collector
         else:
             update[name] = _absolute(value, reference, locate(node, (key,), place), faults)
     return model.model_copy(update=update) if update else model
+
+
+def named_files(model: Model) -> Iterator[tuple[str, FileRef]]:
+    """Yield each path in a model's own fields, with the mark of its field."""
+    for name, field in type(model).model_fields.items():
+        reference, value = file_reference(field), getattr(model, name)
+        if reference is not None and value:
+            yield from ((path, reference) for path in (value if isinstance(value, list) else [value]))
 
 
 @cache

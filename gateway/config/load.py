@@ -9,16 +9,13 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
-from gateway.cluster.config import ClusterSection
-from gateway.config.alarms import AlarmsSection
 from gateway.config.bridges import Bridges
 from gateway.config.calculated import Calculated
 from gateway.config.callers import callers
-from gateway.config.console import ConsoleSection
 from gateway.config.credentials import FOLDER
 from gateway.config.device_tags import tags_with
 from gateway.config.device_texts import DeviceTexts
@@ -31,30 +28,20 @@ from gateway.config.journal import JournalSection
 from gateway.config.kinds import Kinds
 from gateway.config.known_devices import KnownDevices
 from gateway.config.left_out import leave_out_calculated, leave_out_unfound
-from gateway.config.links import Links, uplinks, with_files
+from gateway.config.links import Links, uplinks
 from gateway.config.maps import Maps
 from gateway.config.models import GatewaySection, HttpSection
+from gateway.config.read_features import commands_with_leader, leave_out_tag_keys, read_sections
+from gateway.config.reading import HostSections
 from gateway.config.rules import Rules
 from gateway.config.scalars import shown
-from gateway.config.sections import (
-    read_cache,
-    read_fleet,
-    read_notify,
-    read_scans,
-    read_section,
-    read_sites,
-    read_storage,
-)
+from gateway.config.sections import read_console, read_scans, read_section
 from gateway.config.site import Site
 from gateway.config.sources import Sources
 from gateway.config.tree import Mapping, place_of, plain, without
 from gateway.config.version import version_of
 from gateway.config.virtual import is_over_time
 from gateway.core.errors import ConfigError, Problem
-from gateway.features.forecasts.config import AnalyzeSection
-
-if TYPE_CHECKING:
-    from gateway.features.shadows.config import ShadowSpec
 
 FORMAT_VERSION: Final = 1
 
@@ -137,11 +124,7 @@ def _assemble(
     gateway = read_section(GatewaySection, "gateway", root, faults)
     http = read_section(HttpSection, "http", root, faults)
     journal = read_section(JournalSection, "journal", root, faults)
-    alarms = read_section(AlarmsSection, "alarms", root, faults)
-    cluster = read_section(ClusterSection, "cluster", root, faults) if "cluster" in root.items else None
-    cache = read_cache(root, cluster, faults) if "cache" in root.items else None
-    storage = read_storage(root, cluster, faults) if "storage" in root.items else None
-    sites = read_sites(root, gateway, storage, faults) if "sites" in root.items else None
+    console = read_console(root, faults)
     scans = read_scans(root, faults)
     links = Links(section=root.items.get("links"), kinds=kinds, faults=faults)
     known = KnownDevices(
@@ -162,16 +145,6 @@ def _assemble(
     leave_out_calculated(specs, devices.tags_written(links.left_out), faults)
     leave_out_unfound(specs, faults)
     uplink_specs, uplink_names = uplinks(root.items.get("uplinks"), kinds, faults)
-    documents = None
-    if "documents" in root.items:
-        from gateway.config.document_maps import DocumentMaps  # for sites that have them
-        from gateway.features.documents.config import documents_section
-
-        document_maps = DocumentMaps(file.parent, kinds.maps, sources)
-        whose = ("", "") if gateway is None else (gateway.name, gateway.site or "")
-        documents = documents_section(
-            root, kinds, faults, maps=document_maps, uplinks=uplink_specs, names=whose
-        )
     names = {"gateway": gateway.name} if gateway is not None else {"gateway": "gateway", "site": "site"}
     if gateway is not None and gateway.site is not None:
         names["site"] = gateway.site
@@ -185,16 +158,10 @@ def _assemble(
         faults=faults,
     )
     publish = rules.publish(root.items.get("publish"))
-    if documents is not None:
-        from gateway.features.documents.quality_warnings import (
-            warn_of_missing_quality,  # for sites that have them
-        )
-
-        warn_of_missing_quality(documents, publish, root.items.get("publish"), faults)
     http_callers = (
         {} if http is None else callers(http.commands, root.items.get("http"), rules.selection, faults)
     )
-    commands = rules.commands(root.items.get("commands"), algorithm=cluster.algorithm if cluster else "")
+    commands = rules.commands(root.items.get("commands"))
     calculated = Calculated(specs)
     has_windows = any(tags_with(one.tags, is_over_time) for one in specs.values())
     if has_windows:
@@ -219,53 +186,28 @@ def _assemble(
         faults=faults,
     )
     bridge, shown_there = bridges.build(root.items.get("bridge"))
-    alarm_rules = () if alarms is None else rules.alarms(alarms, root.items.get("alarms"))
-    if alarms is not None:
-        rules.alarm_commands(alarms, root.items.get("alarms"))
-    shadows: tuple[ShadowSpec, ...] = ()
-    if "sync" in root.items:
-        from gateway.features.shadows.config import SyncRules  # for sites that have it
-
-        shadows = SyncRules(
-            rules,
-            faults,
-            exposed=expose,
-            algorithm=cluster.algorithm if cluster else "",
-            has_store=cluster is not None or cache is not None,
-        ).build(root.items["sync"])
-    analyze = read_section(AnalyzeSection, "analyze", root, faults)
-    if analyze is not None and analyze.topic:
-        analyze = rules.analyze(analyze, root.items["analyze"])
-    console = read_section(ConsoleSection, "console", root, faults)
-    if console is not None and console.openid is not None:
-        node = root.items["console"]
-        assert isinstance(node, Mapping)
-        openid = with_files(console.openid, node.items["openid"], node.places["openid"], faults)
-        console = console.model_copy(update={"openid": openid})
-    notify = read_notify(root, rules, faults) if "notify" in root.items else None
-    fleet = read_fleet(root, gateway, cluster, rules, faults) if "fleet" in root.items else None
     rules.history(None if journal is None else journal.history, root.items.get("journal"))
-    if (
-        gateway is None
-        or http is None
-        or journal is None
-        or alarms is None
-        or analyze is None
-        or console is None
-        or faults
-    ):
+    host = HostSections(
+        root=root,
+        directory=file.parent,
+        kinds=kinds,
+        sources=sources,
+        faults=faults,
+        gateway=gateway,
+        selection=rules.selection,
+        topics=rules.topics,
+        publish=publish,
+        commands=commands,
+        expose=expose,
+    )
+    locator = _Locator(root, devices.effective, faults.templates)
+    already_left_out = len(faults.left_out)
+    sections, unusable = read_sections(host)
+    commands = commands_with_leader(host, sections, unusable)
+    leave_out_tag_keys(specs, locator.root, faults)
+    if gateway is None or http is None or journal is None or console is None or faults:
         return None
-    from gateway.features.alarms.config import AlarmsSpec
-
-    own: list[object] = [cluster, cache, storage, sites, notify, fleet, documents]
-    own += [analyze] if "analyze" in root.items else []
-    own += [AlarmsSpec(section=alarms, rules=alarm_rules)]
-    if shadows:
-        from gateway.features.shadows.config import SyncSpec
-
-        own.append(SyncSpec(shadows))
     return Site(
-        specs=tuple(spec for spec in own if spec is not None),
         version=version_of(root, known.entry),
         name=gateway.name,
         site=gateway.site or "",
@@ -283,22 +225,13 @@ def _assemble(
         commands=commands,
         expose=(*expose, *shown_there),
         bridge=bridge,
-        alarms=alarms,
-        alarm_rules=alarm_rules,
-        shadows=shadows,
-        cluster=cluster,
-        cache=cache,
-        storage=storage,
-        sites=sites,
-        analyze=analyze,
         console=console,
-        notify=notify,
-        fleet=fleet,
-        documents=documents,
-        sections=frozenset(map(str, root.items)),
+        feature_sections=sections,
+        sections=frozenset(map(str, root.items)).difference(unusable),
+        left_out=tuple(faults.left_out[already_left_out:]),
         sources=sources,
         texts=DeviceTexts() if links.left_out else known.texts(),
-        locate=_Locator(root, devices.effective, faults.templates),
+        locate=locator,
     )
 
 
@@ -306,8 +239,8 @@ class _Locator:
     """Turns problems of other rooms into lines; holds the tree, so drop the site once all is compiled."""
 
     def __init__(self, root: Mapping, devices: Mapping, templates: dict[str, Mapping]) -> None:
-        self._root = without(root)
-        self._root.put("devices", root.places.get("devices", root.place), devices)
+        self.root = without(root)
+        self.root.put("devices", root.places.get("devices", root.place), devices)
         self._templates = templates
 
     def __call__(self, problems: Iterable[Problem]) -> list[str]:
@@ -316,7 +249,7 @@ class _Locator:
         for problem in problems:
             is_device = problem.path[:1] == ("devices",) and len(problem.path) > 1
             device = str(problem.path[1]) if is_device else None
-            faults.add((place_of(self._root, problem.path), problem.found, problem.expected), device=device)
+            faults.add((place_of(self.root, problem.path), problem.found, problem.expected), device=device)
         return faults.errors()
 
 

@@ -26,3 +26,11 @@ def read_network(value: object) -> Network:
 
 
 NetworkField = Annotated[Network, PlainValidator(read_network), WithJsonSchema({"type": "string"})]
+
+
+def is_local(host: str) -> bool:
+    """Return whether a host is a loopback address or name."""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost" or host.endswith(".localhost")

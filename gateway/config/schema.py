@@ -13,14 +13,16 @@ from typing import Any, Final
 
 from pydantic.json_schema import GenerateJsonSchema, models_json_schema
 
-from gateway.cluster.cache.config import CacheSection
-from gateway.cluster.config import ClusterSection
-from gateway.cluster.storage.config import StorageSection
-from gateway.cluster.storage.sites.config import SitesSection
-from gateway.config.alarms import AlarmsSection
 from gateway.config.bridges import DeviceBridge, ServerBridge
 from gateway.config.console import ConsoleSection
-from gateway.config.document_models import DocumentsSection
+from gateway.config.feature_sections import (
+    DeclaredSection,
+    driver_ends,
+    failure_of,
+    in_order,
+    is_shipped,
+    section_models,
+)
 from gateway.config.journal import JournalSection
 from gateway.config.kinds import DriverModels, Kinds, ServerModels
 from gateway.config.model import Model
@@ -29,10 +31,6 @@ from gateway.config.publish import Publish
 from gateway.config.repeat import REPEAT_SCHEMA
 from gateway.config.values import DURATION_SCHEMA, NAME
 from gateway.config.virtual import VirtualDevice, VirtualTag
-from gateway.features.alarms.notifications.config import NotifySection
-from gateway.features.forecasts.config import AnalyzeSection
-from gateway.features.shadows.config import Sync
-from gateway.fleet.config import FleetSection
 
 Schema = dict[str, Any]
 DIALECT: Final = GenerateJsonSchema.schema_dialect  # https://json-schema.org/draft/2020-12/schema
@@ -50,28 +48,21 @@ def schema(kinds: Kinds) -> Schema:
         "tag": [*(models.tag for models in kinds.drivers.values()), VirtualTag],
         "uplink": list(kinds.uplinks.values()),
     }
-    for end in ("source", "destination"):
-        named[end] = [model for one in kinds.documents.values() if (model := getattr(one, end)) is not None]
+    sections, unusable = section_models()
+    shipped = [model for section, model in sections if is_shipped(section.feature)]
+    ends = [mark for _, model in sections for mark in driver_ends(model).values()]
+    named["end"] = [model for mark in ends for model in mark.models(kinds.documents.values())]
     served = [models.server for models in kinds.drivers.values() if models.server is not None]
     named["exposure"] = [model for one in served for model in (one.exposure, one.point)]
     single: list[type[Model]] = [
-        AlarmsSection,
-        ClusterSection,
-        CacheSection,
-        StorageSection,
-        SitesSection,
-        AnalyzeSection,
+        *shipped,
         ConsoleSection,
-        NotifySection,
-        DocumentsSection,
-        FleetSection,
         GatewaySection,
         HttpSection,
         JournalSection,
         ScanSection,
         Publish,
         Commands,
-        Sync,
         DeviceBridge,
         ServerBridge,
     ]
@@ -91,9 +82,12 @@ def schema(kinds: Kinds) -> Schema:
     definitions["device"] = {"anyOf": [_device(definitions, device, tag, ("use",)) for device, tag in both]}
     definitions["exposure"] = {"anyOf": [_exposure(definitions, one) for one in served]}
     definitions["bridge"] = {"anyOf": [_ref(DeviceBridge), *(_bridge(definitions, one) for one in served)]}
-    for end, text in (("source", "Where documents come from."), ("destination", "Where documents go.")):
-        definitions[DocumentsSection.__name__]["properties"][f"{end}s"] = _named(text, _any(named[end]))
-    properties = _sections(named)
+    single_keys: Schema = {key: _left_out(reason) for key, reason in unusable.items()}
+    listed_keys: Schema = {}
+    for section, model in sections:
+        keys = listed_keys if section.declared.list_of else single_keys
+        keys[section.key] = _feature_section(definitions, section, model, kinds)
+    properties = _sections(named, single_keys, listed_keys)
     wanted = _reachable(definitions, properties)
     return {
         "$schema": DIALECT,
@@ -112,8 +106,36 @@ def schema_text(kinds: Kinds) -> str:
     return json.dumps(schema(kinds), indent=2, ensure_ascii=False) + "\n"
 
 
-def _sections(named: dict[str, list[type[Model]]]) -> Schema:
-    return {
+def _feature_section(
+    definitions: Schema, section: DeclaredSection, model: type[Model], kinds: Kinds
+) -> Schema:
+    """Return the schema of a feature's section, and complete its definitions."""
+    name = model.__name__
+    if not is_shipped(section.feature):  # its models get a prefix, as the gateway's may have the same names
+        prefix = f"{section.feature.name}."
+        try:
+            own = model.model_json_schema(by_alias=True, ref_template=f"{_REFERENCE}{prefix}{{model}}")
+        except Exception as error:  # noqa: BLE001 - the schema gives the reason, and has all other sections
+            return _left_out(failure_of(section.feature, error))
+        inner = own.pop("$defs", {})
+        definitions |= {prefix + key: _tidy(value) for key, value in {name: own, **inner}.items()}
+        name = prefix + name
+    for key, mark in driver_ends(model).items():
+        fields = definitions[name]["properties"]
+        fields[key] = _named(
+            fields[key].get("description", ""), _any([*mark.models(kinds.documents.values())])
+        )
+    reference = {"$ref": _REFERENCE + name}
+    return _listed(section.declared.list_of, reference) if section.declared.list_of else reference
+
+
+def _left_out(reason: str) -> Schema:
+    return {"description": f"This section is left out: {reason}"}
+
+
+def _sections(named: dict[str, list[type[Model]]], single_keys: Schema, listed_keys: Schema) -> Schema:
+    """Return the schemas of all top-level keys. `single_keys` and `listed_keys` are those of features."""
+    single = {
         "version": {"const": 1, "description": "Version of this format."},
         "gateway": _ref(GatewaySection),
         "include": {
@@ -122,24 +144,19 @@ def _sections(named: dict[str, list[type[Model]]]) -> Schema:
         },
         "http": _ref(HttpSection),
         "journal": _ref(JournalSection),
-        "cluster": _ref(ClusterSection),
-        "cache": _ref(CacheSection),
-        "storage": _ref(StorageSection),
-        "sites": _ref(SitesSection),
-        "documents": _ref(DocumentsSection),
-        "alarms": _ref(AlarmsSection),
-        "analyze": _ref(AnalyzeSection),
         "console": _ref(ConsoleSection),
-        "notify": _ref(NotifySection),
-        "fleet": _ref(FleetSection),
+        **single_keys,
+    }
+    return {
+        **{key: single[key] for key in in_order(single)},
         "links": _named("Connections and serial ports.", _any(named["link"])),
         "scan": _named("Scan classes: how often tags are read.", {"$ref": f"{_REFERENCE}scan"}),
         "templates": _named("What equal devices share.", {"$ref": f"{_REFERENCE}template"}),
         "devices": _named("Devices and their tags.", {"$ref": f"{_REFERENCE}device"}),
         "uplinks": _named("Brokers that receive values and send commands.", _any(named["uplink"])),
-        "publish": _listed("Which tags go to which topics. Every matching rule applies.", Publish),
-        "commands": _listed("Topics of commands and of their answers.", Commands),
-        "sync": _listed("Tags whose wanted values the gateway and a cloud share.", Sync),
+        "publish": _listed("Which tags go to which topics. Every matching rule applies.", _ref(Publish)),
+        "commands": _listed("Topics of commands and of their answers.", _ref(Commands)),
+        **listed_keys,
         "expose": {
             "description": "Which points other systems can read, and at which addresses.",
             "type": ["array", "null"],
@@ -171,8 +188,8 @@ def _named(description: str, item: Schema) -> Schema:
     }
 
 
-def _listed(description: str, model: type[Model]) -> Schema:
-    return {"description": description, "type": ["array", "null"], "items": _ref(model)}
+def _listed(description: str, item: Schema) -> Schema:
+    return {"description": description, "type": ["array", "null"], "items": item}
 
 
 def _links(models: DriverModels) -> list[type[Model]]:

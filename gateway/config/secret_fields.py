@@ -10,49 +10,30 @@ from typing import Annotated, Any, Final, Literal, get_args, get_origin
 import msgspec
 from pydantic import BaseModel
 
-from gateway.cluster.cache.config import CacheSection
-from gateway.cluster.config import ClusterSection
-from gateway.cluster.storage.config import StorageSection
-from gateway.cluster.storage.sites.config import SitesSection
-from gateway.config.alarms import AlarmsSection
 from gateway.config.console import ConsoleSection
-from gateway.config.document_models import DocumentsSection
+from gateway.config.feature_sections import driver_ends, section_models
 from gateway.config.journal import JournalSection
-from gateway.config.kinds import Kinds
+from gateway.config.kinds import DocumentModels, Kinds
 from gateway.config.models import Commands, GatewaySection, HttpSection, ScanSection
 from gateway.config.publish import Publish
 from gateway.config.secret_marks import NotSecret, Secret, SecretMark
 from gateway.config.values import FileRef
-from gateway.features.alarms.notifications.config import NotifySection
-from gateway.features.forecasts.config import AnalyzeSection
-from gateway.features.shadows.config import Sync
-from gateway.fleet.config import FleetSection
 
 SECRET_NAME: Final = re.compile(
     r"(?i).*(password|passwd|passphrase|secret|token|(api|private|access)[_-]?key|authorization)"
 )
 """Names that count as a secret where no mark decides: unknown keys, and unmarked fields of plug-ins."""
 
-SECTION_MODELS: Final[dict[str, type[BaseModel]]] = {
+_SINGLE_MODELS: Final[dict[str, type[BaseModel]]] = {
     "gateway": GatewaySection,
     "http": HttpSection,
     "journal": JournalSection,
-    "cluster": ClusterSection,
-    "cache": CacheSection,
-    "storage": StorageSection,
-    "sites": SitesSection,
-    "documents": DocumentsSection,
-    "alarms": AlarmsSection,
-    "analyze": AnalyzeSection,
     "console": ConsoleSection,
-    "notify": NotifySection,
-    "fleet": FleetSection,
 }
 _LISTED_MODELS: Final[dict[str, type[BaseModel]]] = {
     "scan": ScanSection,
     "publish": Publish,
     "commands": Commands,
-    "sync": Sync,
 }
 
 
@@ -141,16 +122,12 @@ def root_shape(kinds: Kinds, named: Iterable[str]) -> Shape:
         models=tuple(driver.device for driver in drivers), keys={"tags": Shape(entries=tag), "defaults": tag}
     )
     exposures, point = tuple(server.exposure for server in servers), _any_of(end.point for end in servers)
-    ends = {
-        "sources": Shape(entries=_any_of(models.source for models in documents)),
-        "destinations": Shape(entries=_any_of(models.destination for models in documents)),
-    }
     links = [*(driver.link for driver in drivers), *(server.link for server in servers)]
     return Shape(
         keys={
-            **{key: Shape(models=(model,)) for key, model in SECTION_MODELS.items()},
+            **{key: Shape(models=(model,)) for key, model in _SINGLE_MODELS.items()},
             **{key: Shape(entries=Shape(models=(model,))) for key, model in _LISTED_MODELS.items()},
-            "documents": Shape(models=(DocumentsSection,), keys=ends),
+            **_feature_shapes(documents),
             "links": Shape(entries=_any_of(links)),
             "uplinks": Shape(entries=_any_of(kinds.uplinks.values())),
             "templates": Shape(entries=device),
@@ -159,6 +136,17 @@ def root_shape(kinds: Kinds, named: Iterable[str]) -> Shape:
             "bridge": Shape(entries=Shape(keys={"to": Shape(models=(*exposures, *point.models))})),
         }
     )
+
+
+def _feature_shapes(drivers: list[DocumentModels]) -> dict[str, Shape]:
+    """Return the shapes of the features' sections. Without a model, every value counts as a secret."""
+    models, unusable = section_models()
+    shapes = dict.fromkeys(unusable, Shape(mark=Secret()))
+    for section, model in models:
+        ends = {key: Shape(entries=_any_of(mark.models(drivers))) for key, mark in driver_ends(model).items()}
+        shape = Shape(models=(model,), keys=ends)
+        shapes[section.key] = Shape(entries=shape) if section.declared.list_of else shape
+    return shapes
 
 
 def _any_of(models: Iterable[type[BaseModel] | None]) -> Shape:

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
-from gateway.cluster.cache.config import CacheSection
-from gateway.cluster.config import ClusterSection
-from gateway.config.alarms import AlarmPublish, AlarmsSection
 from gateway.config.console import ConsoleSection
 from gateway.config.device_tags import tags_with
 from gateway.config.device_texts import DeviceTexts
@@ -27,21 +24,13 @@ from gateway.config.models import (
 )
 from gateway.config.publish import Publish
 from gateway.config.reuse import reused
+from gateway.config.site_section import EventRule, HoldsText, SiteSection
 from gateway.config.sources import Sources
-from gateway.config.tag import Tag
+from gateway.config.tag_spec import TagSpec as TagSpec  # noqa: PLC0414 - drivers import it from here
 from gateway.config.values import HostPort
 from gateway.config.virtual import is_read
 from gateway.core.errors import InvariantError, PathPart, Problem
 from gateway.core.point import Point, of_device
-from gateway.features.forecasts.config import AnalyzeSection
-
-if TYPE_CHECKING:  # a site without documents does not load their models
-    from gateway.cluster.storage.config import StorageSection
-    from gateway.cluster.storage.sites.config import SitesSpec
-    from gateway.config.document_models import DocumentsSpec
-    from gateway.features.alarms.notifications.config import NotifySpec
-    from gateway.features.shadows.config import ShadowSpec
-    from gateway.fleet.config import FleetSpec
 
 Path_ = tuple[PathPart, ...]
 CONTINUOUS = 0
@@ -68,20 +57,6 @@ class ScanClass(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     every_ns: int
     spread: bool = False
-
-
-class TagSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):  # there are many, none in a cycle
-    """One tag of one device; the model is shared by devices whose template says the same."""
-
-    name: str
-    model: Tag
-    point: Point
-    written: Path_ = ()  # where it is not among the tags of its device
-
-    @property
-    def path(self) -> Path_:
-        """Where it is written."""
-        return self.written or ("devices", self.point.device, "tags", self.name)
 
 
 class DeviceSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -140,15 +115,6 @@ class CommandRule(msgspec.Struct, frozen=True, kw_only=True):
     uplink: str
     model: Commands
     path: Path_
-
-
-class AlarmRule(msgspec.Struct, frozen=True, kw_only=True):
-    """One entry of `alarms: publish:`."""
-
-    index: int
-    uplink: str
-    model: AlarmPublish
-    qos: int
 
 
 class CallerSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -224,27 +190,36 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     commands: tuple[CommandRule, ...]
     expose: tuple[ExposeRule, ...]
     bridge: tuple[BridgeRule, ...] = ()
-    alarms: AlarmsSection
-    alarm_rules: tuple[AlarmRule, ...] = ()
-    shadows: tuple[ShadowSpec, ...] = ()  # of devices, as `sync` says
-    cluster: ClusterSection | None = None
-    cache: CacheSection | None = None
-    storage: StorageSection | None = None  # only with a cluster
-    sites: SitesSpec | None = None  # only with storage
-    analyze: AnalyzeSection
     console: ConsoleSection
-    notify: NotifySpec | None = None  # who is told of alarms
-    fleet: FleetSpec | None = None
-    documents: DocumentsSpec | None = None
-    specs: tuple[object, ...] = ()
-    sections: frozenset[str] = frozenset()  # the top-level keys that are present, even if empty
+    feature_sections: Mapping[str, SiteSection] = {}  # by key
+    sections: frozenset[str] = frozenset()  # the top-level keys that are present, even if empty, and usable
+    left_out: tuple[str, ...] = ()  # a line for each part that does not run because of a feature
     sources: Sources
     texts: DeviceTexts  # what the devices were made from
     locate: Callable[[Iterable[Problem]], list[str]]
 
     def section(self, kind: type[Spec]) -> Spec | None:
         """Return a feature's section by its type, or None if the site has none."""
-        return next((spec for spec in self.specs if isinstance(spec, kind)), None)
+        return next((spec for spec in self.specs.values() if isinstance(spec, kind)), None)
+
+    @property
+    def specs(self) -> dict[str, object]:
+        """The results of reading the features' sections, by key."""
+        return {key: item.spec for key, item in self.feature_sections.items() if item.spec is not None}
+
+    @property
+    def events(self) -> list[EventRule]:
+        """The rules by which uplinks send the events of features."""
+        return [rule for section in self.feature_sections.values() for rule in section.events]
+
+    def leaving_out(self, keys: Collection[str], lines: Iterable[str]) -> Site:
+        """Return the site without some sections of features. `lines` give the reasons."""
+        return msgspec.structs.replace(
+            self,
+            feature_sections={key: item for key, item in self.feature_sections.items() if key not in keys},
+            sections=self.sections.difference(keys),
+            left_out=(*self.left_out, *lines),
+        )
 
     def devices_of(self, link: str) -> list[DeviceSpec]:
         """What a link's driver has to do with."""
@@ -262,12 +237,13 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
 
     def without_text(self) -> Site:
         """To be kept: with all worked out nobody asks for lines any more, and the files' tree is large."""
-        documents = None if self.documents is None else self.documents.without_text()
+        sections = {
+            key: msgspec.structs.replace(section, spec=section.spec.without_text())
+            for key, section in self.feature_sections.items()
+            if isinstance(section.spec, HoldsText)
+        }
         return msgspec.structs.replace(
-            self,
-            locate=_no_lines,
-            documents=documents,
-            specs=tuple(documents if spec is self.documents else spec for spec in self.specs),
+            self, locate=_no_lines, feature_sections={**self.feature_sections, **sections}
         )
 
     def located(self, problems: Iterable[Problem]) -> list[str]:

@@ -88,7 +88,7 @@ class VirtualTag(Tag):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.is_window or self.so_far or self.late is not None or self.offset is not None:
-            from gateway.config.windows import window_problems  # for sites that have them
+            from gateway.config.window_keys import window_problems  # for sites that have them
 
             yield from window_problems(self)
         if self.write is not None:

@@ -30,6 +30,12 @@ EVENTS: Final = f"{INNER}alarms"
 """The device in whose name changes of alarms stand in the journal."""
 
 
+class ConnectedSites(msgspec.Struct, frozen=True, kw_only=True):
+    """The base of a section that connects the site to others, each of which can have alarms."""
+
+    other_sites: tuple[str, ...] = ()
+
+
 def uplink_source(name: str) -> str:
     """In whose name alarms about an uplink are: no device's name has a space."""
     return f"uplink {name}"
@@ -225,6 +231,14 @@ class FaultSources(Protocol):
 
     def fault_sources(self) -> Collection[str]:
         """Return the devices that report faults, and the sources of system alarms."""
+        ...
+
+
+class SiteProblems(Protocol):
+    """A service that replicates between sites. Each problem becomes a system alarm."""
+
+    def site_problems(self) -> tuple[str, Sequence[str]]:
+        """Return the name of this site, and the current problems between it and the others."""
         ...
 
 

@@ -7,6 +7,7 @@ needs it. An installed package adds a feature with an entry point in the group `
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Mapping
 from typing import Final, Literal, TypeAlias
 
@@ -49,15 +50,71 @@ class CliCommand(msgspec.Struct, frozen=True):
     heading: Heading = "operate"  # not used for a subcommand
 
 
+class Section(msgspec.Struct, frozen=True):
+    """A top-level key of the configuration. Its code is imported only for a site that has the key.
+
+    Without `read`, the section is validated, the files that it names are checked and watched, and
+    `site.section(TheModel)` returns it.
+    """
+
+    model: str  # a `gateway.config.model.Model`, also for `gateway schema` and for hiding secrets
+    # `(reading: gateway.config.reading.Reading) -> object` returns what `site.section` finds, or None.
+    read: str = ""
+    # If not empty, the section is a list of models that every included file may extend. This describes it.
+    list_of: str = ""
+    # `(node: Node, directory: Path, kinds: Kinds) -> Iterable[Path]`: the site's own maps that it uses.
+    maps: str = ""
+    has_webhooks: bool = False  # if so, a URL under a misspelled key or in a comment is hidden as a secret
+
+
+class Stage(enum.IntEnum):
+    """When a service starts. Within a stage, features start after those that they require."""
+
+    BEFORE_LINKS = 1  # before devices are read; it stops last, when no more values come
+    BEFORE_SERVERS = 2  # as soon as devices are read
+    LAST = 3
+
+
+class ServiceEntry(msgspec.Struct, frozen=True, kw_only=True):
+    """One service of a feature: when a site has it, and what its `start` and `reload` receive.
+
+    With `section`, a site that has this section has the service, which receives the section. Without, a site
+    for which `Feature.compile` returns a plan has it, and it receives the plan.
+    """
+
+    name: str  # in the log, `/v1/status` and `/healthz`
+    create: str = "service:create"  # `(ports: Ports) -> Service`
+    section: str = ""  # a key of `Feature.sections`
+    # `(compiled: Compiled) -> object | None` is received in place of the section or plan. None: no service.
+    settings: str = ""
+    stage: Stage = Stage.LAST
+    needs_restart: bool = False  # a reload neither adds nor removes it
+    reads_files: bool = False  # it is also reloaded when only a file has changed, such as a certificate
+    leftovers: tuple[str, ...] = ()  # files in the state directory, deleted while the site lacks the service
+
+
 class Feature(msgspec.Struct, frozen=True, kw_only=True):
     """The parts of one feature. Each is optional."""
 
     contract: int  # the `CONTRACT` for which it was written
     requires: tuple[str, ...] = ()  # the names of the features that it imports
-    sections: Mapping[str, str] = {}
-    compile: str = ""
-    services: tuple[str, ...] = ()
-    routes: tuple[str, ...] = ()
+    sections: Mapping[str, Section] = {}  # by key
+    compile: str = ""  # a `gateway.pipeline.plan.planners.Planner`, for sites with one of the sections
+    compile_always: bool = False  # for every site
+    services: tuple[ServiceEntry, ...] = ()
+    # `(site: Site) -> Iterable[UplinkTopics]`: what it subscribes to. Only for sites with one of `sections`.
+    topics: str = ""
+    # `(site: Site, state: Path, clock: Clock) -> Iterable[tuple[str, ComponentSettings]]`, by component id:
+    # lets the trial of a configuration change see which components it affects, and test their peers.
+    probes: str = ""
+    # `(state: Path) -> Iterable[tuple[str, bool]]`: the changes that it installs on trial by itself, each
+    # with an identifier and whether it was rolled back.
+    trials: str = ""
+    # For each URL prefix that it owns (`/api/v1/NAME`, `/v1/NAME`): `(ports: Ports) -> Iterable[Route]`.
+    routes: Mapping[str, str] = {}
+    # `async (state: Path, *, created_by: str, by: str) -> None` revokes the credentials that were created by
+    # a user who is no longer an administrator, or with that user's API token. It raises `GatewayError`.
+    revoke: str = ""
     commands: Mapping[str, CliCommand] = {}  # by name; "journal replay" adds a subcommand to another group
     command_hooks: str = ""  # a subclass of `gateway.terminal.hooks.CommandHooks`
     # `(config: Path, state: Path) -> None`, by the name of a file in the state directory. While that file

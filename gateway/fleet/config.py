@@ -11,15 +11,16 @@ import msgspec
 from pydantic import Field
 
 from gateway.cluster.config import ClusterSection
-from gateway.config.faults import Collector, locate
+from gateway.config.faults import locate
 from gateway.config.links import with_files
 from gateway.config.model import Model, Name
 from gateway.config.models import GatewaySection
-from gateway.config.rules import Rules
+from gateway.config.reading import Reading
 from gateway.config.scalars import choice, clip
 from gateway.config.secret_marks import Secret, SecretInUrl
 from gateway.config.slow_lines import DayHours
-from gateway.config.tree import Mapping, Node, Sequence
+from gateway.config.topics import Topics
+from gateway.config.tree import Mapping, Node, Sequence, is_null
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text
 from gateway.core.errors import Problem
 from gateway.features.alarms.notifications.config import MessageTopic
@@ -171,43 +172,63 @@ class FleetSpec(msgspec.Struct, frozen=True, kw_only=True):
     cluster: ClusterSection | None = None
 
 
-def fleet_spec(
-    section: FleetSection, gateway: GatewaySection, node: Node | None, rules: Rules, faults: Collector
-) -> FleetSpec:
-    """What is wrong with it goes to `faults`."""
-    if not isinstance(node, Mapping):  # `fleet:` without keys
-        return FleetSpec(section=section, gateway=gateway)
+def read_fleet(reading: Reading) -> FleetSpec | None:
+    """Return the section with absolute paths, and with topics as they are sent."""
+    section, gateway = reading.model(FleetSection), reading.host.gateway
+    node, topics, faults = reading.node, reading.host.topics, reading.faults
+    if section is None or gateway is None:
+        return None
+    assert isinstance(node, Mapping)
     update: dict[str, object] = {}
+    news: dict[tuple[str, str], MessageTopic] = {}
     if section.notify is not None:
-        update["notify"] = rules.fleet_news(section.notify, node.items["notify"], is_subscribed=True)
-    if section.line is not None and section.line not in rules.uplink_names:
+        update["notify"] = _news(section.notify, node.items["notify"], reading, news)
+        if (uplink := topics.uplinks.get(section.notify.uplink)) is not None:
+            place = locate(node, ("notify", "topic"), node.place)
+            topics.count_subscription(uplink, section.notify.topic, place)
+    if section.line is not None and section.line not in topics.uplink_names:
         found = f"no uplink '{clip(section.line)}'"
-        faults.add((locate(node, ("line",), node.place), found, choice(section.line, rules.uplink_names)))
-    if section.cheap is None:
-        update["cheap"] = _budget_hours(section.line, rules)
+        faults.add((locate(node, ("line",), node.place), found, choice(section.line, topics.uplink_names)))
+    if section.cheap is None and not is_null(reading.host.root.items[reading.key]):
+        update["cheap"] = _budget_hours(section.line, topics)
     if section.proxy is not None:
         update["proxy"] = with_files(section.proxy, node.items["proxy"], node.places["proxy"], faults)
     if section.server is not None:
-        update["server"] = _server(section.server, node.items["server"], rules, faults)
-    return FleetSpec(section=section.model_copy(update=update), gateway=gateway)
+        update["server"] = _server(section.server, node.items["server"], reading, news)
+    cluster = reading.section(ClusterSection)
+    return FleetSpec(section=section.model_copy(update=update), gateway=gateway, cluster=cluster)
 
 
-def _budget_hours(line: str | None, rules: Rules) -> DayHours | None:
+def _news(
+    model: MessageTopic, node: Node, reading: Reading, reserved: dict[tuple[str, str], MessageTopic]
+) -> MessageTopic:
+    """Reserve a topic for news once: the gateway that keeps a fleet may subscribe to its own."""
+    key = model.uplink, model.topic
+    if key not in reserved:
+        topic = reading.own_topic(*key, node, purpose="notifications", owner="fleet")
+        reserved[key] = model.model_copy(update={"topic": topic})
+    return reserved[key]
+
+
+def _budget_hours(line: str | None, topics: Topics) -> DayHours | None:
     """The hours of the class `bulk`, or of the only class that has some."""
-    for name in rules.uplink_names if line is None else (line,):
-        uplink = rules.uplink(name)
+    for name in topics.uplink_names if line is None else (line,):
+        uplink = topics.uplinks.get(name)
         budget = None if uplink is None else uplink.model.data_budget
         if budget is not None and ("bulk" in budget.hours or len(budget.hours) == 1):
             return budget.hours.get("bulk") or next(iter(budget.hours.values()))
     return None
 
 
-def _server(server: FleetServer, node: Node, rules: Rules, faults: Collector) -> FleetServer:
+def _server(
+    server: FleetServer, node: Node, reading: Reading, news: dict[tuple[str, str], MessageTopic]
+) -> FleetServer:
     assert isinstance(node, Mapping)
+    faults = reading.faults
     beside = Path(node.items["repository"].place.file).parent
     update: dict[str, object] = {"repository": str((beside / server.repository).absolute())}
     if server.notify is not None:
-        update["notify"] = rules.fleet_news(server.notify, node.items["notify"], is_subscribed=False)
+        update["notify"] = _news(server.notify, node.items["notify"], reading, news)
     webhooks = node.items.get("webhooks")
     if isinstance(webhooks, Sequence):
         update["webhooks"] = [

@@ -4,11 +4,18 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import CliCommand, Feature, Files
+from gateway.core.feature import CliCommand, Feature, Files, Section, ServiceEntry
 
 FEATURE: Final = Feature(
     contract=1,
     requires=("cluster", "alarms"),
+    sections={"fleet": Section("config:FleetSection", read="config:read_fleet", has_webhooks=True)},
+    routes={
+        "/api/v1/fleet": "api:routes",
+        "/api/v1/updates": "api:routes",
+        "/v1/updates": "installer_requests:routes",
+    },
+    revoke="server.token_revocation:revoke",
     pages=("pages:PAGES",),
     files=Files(
         secrets={
@@ -21,4 +28,12 @@ FEATURE: Final = Feature(
     ),
     commands={"fleet": CliCommand("cli.group:fleet", "several gateways")},
     command_hooks="cli.hooks:Hooks",
+    services=(
+        ServiceEntry(
+            name="fleet", section="fleet", leftovers=("fleet/settings.json", "fleet-server/settings.json")
+        ),
+    ),
+    topics="service:topics",
+    probes="probes:paths",
+    trials="trials:rollouts",
 )

@@ -21,12 +21,9 @@ from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock, TrustedClock
 from gateway.core.errors import GatewayError, InvariantError, StorageError
-from gateway.core.ports import DocumentAcceptor
-from gateway.core.service import Part
-from gateway.disk.state_directory import BACKLOG_AT_STOP, remove_fleet_settings
+from gateway.core.service import KeepsBacklog, Part
+from gateway.disk.state_directory import BACKLOG_AT_STOP
 from gateway.disk.whole import WholeFile
-from gateway.features.alarms.compiling import has_own_alarms
-from gateway.features.alarms.own_alarms import OwnAlarms
 from gateway.pipeline.commands.dispatcher import REFUSED_AT_ONCE_MAX, CommandDispatcher
 from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.delivery.deliveries import Deliveries
@@ -39,13 +36,13 @@ from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.status.recent_logs import RecentLogs, keep_recent_logs
 from gateway.pipeline.status.status import Status
 from gateway.runtime import left_behind
+from gateway.runtime.changes import Changes
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
-from gateway.runtime.control_routes import ControlRoutes
 from gateway.runtime.core import Core
 from gateway.runtime.found_tags import FoundTagsWriter
 from gateway.runtime.process import MAINTENANCE_TASK, WATCHDOG_TASK, Process
 from gateway.runtime.reloader import Reloader
-from gateway.runtime.service_list import SERVICES
+from gateway.runtime.service_list import service_kinds
 from gateway.runtime.services import Services
 from gateway.runtime.store import Store
 from gateway.runtime.systemd import Watchdog, notify_systemd, set_watchdog, watchdog_s
@@ -88,7 +85,7 @@ class Gateway:
         self._changing = Worker("change")
         self._startup = startup
         self._restart_state = restart_state.RestartState(fallback="" if startup is None else startup.fallback)
-        self.services = Services(SERVICES, lambda: self._ports)
+        self.services = Services(service_kinds(), lambda: self._ports)
         self._is_started = False
         self._recent_logs = keep_recent_logs()
 
@@ -171,13 +168,13 @@ class Gateway:
     async def _start(self) -> None:
         """Raises `GatewayError` where something vital cannot."""
         if self._startup is not None and self._startup.trial is not None:
-            self._routes.changes.transaction.expect(self._startup.trial)
+            self._changes.transaction.expect(self._startup.trial)
         await self.services.start(self.compiled, outlives_links=True)
         self.links.start(self.hub, self._ports.service(ReportedAlarms))
         self._supervisor.spawn(MAINTENANCE_TASK, self._maintain)  # a service may take its time
         self._supervisor.spawn(WATCHDOG_TASK, self._heart().run)
         await self.services.start(self.compiled, outlives_links=False)
-        self._forget_fleet()
+        self.services.remove_leftovers(self.compiled)
         self._loaded()
         _log.info(
             "gateway runs",
@@ -194,16 +191,8 @@ class Gateway:
         if self._startup is not None:
             set_watchdog()  # `gateway run` has extended it for this start
             if self._startup.trial is not None:
-                self._routes.changes.transaction.resume(self._startup.trial)
+                self._changes.transaction.resume(self._startup.trial)
         self._reloader.enable()
-
-    def _forget_fleet(self) -> None:
-        """Without the section there is no service that could take its settings back."""
-        if self.site.fleet is None:
-            try:
-                remove_fleet_settings(self._state)
-            except OSError as error:
-                _log.warning("the fleet's settings of before stay", extra={"reason": str(error)})
 
     def _broken(self, group: BaseExceptionGroup[BaseException]) -> None:
         """A part found something that cannot be: say what, and end; anything else is not ours to swallow."""
@@ -233,16 +222,6 @@ class Gateway:
         self.hub, self.dispatcher, self.links = core.hub, core.commands, core.links
         self._surroundings = ClockAndCertificates(
             lambda: self.site, clock=self._clock, read_files=self._read_files
-        )
-        self._own_alarms = OwnAlarms(
-            site=lambda: self.site,
-            report=lambda: self.status.model.report(),  # noqa: PLW0108 - the status is made below
-            service=self.services.status_of,
-            alarms=lambda: self._ports.service(ReportedAlarms),
-            clock=self._site_clock,
-        )
-        self._left_behind = left_behind.LeftBehind(
-            WholeFile(self._store.filesystem, self._state / BACKLOG_AT_STOP), self._store.directory
         )
         self._process = Process(threads=self._thread_levels, crashes=self._crashes.totals, links=self.links)
         self.status = Status(
@@ -287,34 +266,20 @@ class Gateway:
             _host=host,
             _find=self.services.find,
         )
-        host[UplinkMessages] = host[Uplinks] = Uplinks(
-            supervisor=self._supervisor,
-            clock=self._clock,
-            deliveries=core.deliveries,
-            hub=core.hub,
-            commands=core.commands,
-            committed=self._store.committed,
-            is_settled=core.is_settled,
-            run_in_thread=self._auditing.run,
-            filesystem=self._store.filesystem,
-            state=self._state,
-            documents=partial(ports.service, DocumentAcceptor),
-            alarms=partial(ports.service, ReportedAlarms, running_only=False),
-            shadows=lambda: self.services.named("sync"),
-            analysis=lambda: self.services.named("analyze"),
-            fleet=lambda: self.services.named("fleet"),
-        )
-        self._routes = host[ControlRoutes] = ControlRoutes(
+        uplinks = Uplinks(ports, committed=self._store.committed, is_settled=core.is_settled)
+        host[UplinkMessages] = host[Uplinks] = uplinks
+        self._changes = Changes(
             ports,
-            active=self._active,
-            services=self.services,
-            status=self.status,
-            reloader=self._reloader,
             loading=self._loading,
             changing=self._changing,
-            is_started=lambda: self._is_started,
+            is_settled=lambda: self._is_started and not self._reloader.requested,
         )
         self.services.make(compiled, is_start=True)
+        self._left_behind = left_behind.LeftBehind(
+            WholeFile(self._store.filesystem, self._state / BACKLOG_AT_STOP),
+            self._store.directory,
+            ports.services(KeepsBacklog, running_only=False),
+        )
         self._apply(compiled)
 
     def _host_parts(self, site: Site, loader: ConfigLoader) -> dict[object, object]:
@@ -343,7 +308,8 @@ class Gateway:
             restart=self._restart,
             restart_pending=lambda: self._restart_state.pending,
             start_failure=lambda: self._restart_state.fallback if self._is_started else None,
-            transaction=lambda: self._routes.changes.transaction,
+            snapshot=lambda probing: self._changes.snapshot(probing),  # noqa: PLW0108 - created later
+            transaction=lambda: self._changes.transaction,
         )
         return {
             Configuration: configuration,
@@ -364,7 +330,6 @@ class Gateway:
         """All that tell of themselves."""
         others: dict[str, Part] = {
             "surroundings": self._surroundings,
-            "own alarms": self._own_alarms,
             "process": self._process,
         }
         if self._restart_state.has_findings:
@@ -382,7 +347,7 @@ class Gateway:
         self.status.set_site(compiled.site)
 
     def _on_reloaded(self) -> None:
-        self._forget_fleet()
+        self.services.remove_leftovers(self.compiled)
         self._surroundings.look_at_certificates()
 
     def _on_live_only(self) -> None:
@@ -419,16 +384,14 @@ class Gateway:
             await asyncio.sleep(MAINTAIN_EVERY_S)
             self._core.maintain()
             self.status.each_second()
-            if self._is_started and has_own_alarms(self.site):
-                self._restart_state.report_alarm(self.site.name, lambda: self._ports.service(ReportedAlarms))
 
     async def _drain(self) -> None:
         """Stop reading, then give far ends a moment to acknowledge what is on its way."""
-        documents = left_behind.waiting_documents(self.services.status_of("documents"))
+        of_services = self.services.backlog()
         await self.services.stop(outlives_links=False)
         await self._core.stop()
         await self.services.stop(outlives_links=True)
-        waiting = [*self._core.deliveries.waiting(), *documents]
+        waiting = [*self._core.deliveries.waiting(), *of_services]
         await self._auditing.run(partial(self._left_behind.record, waiting))
         await self._supervisor.stop(MAINTENANCE_TASK)
 

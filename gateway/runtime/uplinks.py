@@ -7,29 +7,25 @@ import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain
-from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from gateway.aio.supervisor import Supervisor
-from gateway.api.answers import Handler
-from gateway.api.lines import PATH, LineList, answer_lines
-from gateway.api.refused import PATH as REFUSED_PATH
+from gateway.api.ports import Ports
+from gateway.api.topics import FeatureTopics, UplinkTopics
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.abilities import implements
+from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
-from gateway.core.clock import Clock
 from gateway.core.components import JOURNAL_NAME, Component, ComponentKind, ComponentState, component_id
+from gateway.core.document_transport import UplinkIntakes
 from gateway.core.errors import LinkError, StorageError
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout
-from gateway.core.ports import DocumentAcceptor
 from gateway.core.rates import Rates, StateTimes
 from gateway.core.service import ServiceHealth
-from gateway.core.tasks import RunInThread
-from gateway.disk.filesystem import FileSystem
-from gateway.pipeline.commands.beside_commands import BesideCommands, TakesMessages
+from gateway.pipeline.commands.beside_commands import BesideCommands
+from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.delivery.budgets import Budgets
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.line_watch import line_view
@@ -39,7 +35,6 @@ from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.outbox import Position
 from gateway.pipeline.flow.service import FlowService
 from gateway.pipeline.flow.uplink import (
-    CommandMessage,
     CompiledUplink,
     TakesDocuments,
     Uplink,
@@ -50,9 +45,13 @@ from gateway.pipeline.flow.uplink import (
 )
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.uplink_plugins import is_shipped
+from gateway.pipeline.views.lines import LineList
 from gateway.pipeline.views.source import UplinkStatus, rfc3339
 from gateway.runtime.foreign_uplinks import FailedUplink, GuardedUplink
 from gateway.runtime.uplink_health import assess, orphaned_components, pending_work, why_silent
+
+if TYPE_CHECKING:  # rarely needed
+    from gateway.pipeline.delivery.refused_requests import RefusedRequests
 
 _log = logging.getLogger("gateway.uplink")
 
@@ -87,41 +86,21 @@ class Uplinks(FlowService[Compiled]):
     """All of them, by name."""
 
     def __init__(
-        self,
-        *,
-        supervisor: Supervisor,
-        clock: Clock,
-        deliveries: Deliveries,
-        hub: Hub,
-        commands: UplinkCommands,
-        committed: Callable[[], Position],
-        is_settled: Callable[[], bool],
-        run_in_thread: RunInThread,
-        filesystem: FileSystem,
-        state: Path,
-        documents: Callable[[], DocumentAcceptor | None],
-        alarms: Callable[[], object],
-        shadows: Callable[[], object],
-        analysis: Callable[[], object],
-        fleet: Callable[[], object],
+        self, ports: Ports, *, committed: Callable[[], Position], is_settled: Callable[[], bool]
     ) -> None:
         """`committed()`: what is surely on disk. `is_settled()`: nothing more comes by itself, at a stop."""
+        clock, filesystem, state = ports.clock, ports.filesystem, ports.state
+        supervisor, run_in_thread = ports.supervisor, ports.run_in_thread
+        hub, deliveries = ports.host(Hub), ports.host(Deliveries)
+        self._ports: Final = ports
         self._supervisor: Final = supervisor
         self._clock: Final = clock
         self._deliveries: Final = deliveries
         self._hub: Final = hub
-        self._commands: Final = commands
         self._committed: Final = committed
         self._is_settled: Final = is_settled
-        self._run_in_thread: Final = run_in_thread
-        self._filesystem: Final = filesystem
-        self._state: Final = state
-        self._documents: Final = documents
         self._is_stopping = False
-        self._alarms: Final = alarms
-        self._shadows: Final = shadows
-        self._analysis: Final = analysis
-        self._fleet: Final = fleet
+        self._topic_errors: Sequence[str] = ()
         self._site: Site
         self._running: dict[str, RunningUplink] = {}
         self._count = 0
@@ -146,7 +125,7 @@ class Uplinks(FlowService[Compiled]):
                 state=state,
                 run_in_thread=run_in_thread,
                 launch=supervisor.launch,
-                alarms=alarms,
+                alarms=partial(ports.service, ReportedAlarms, running_only=False),
             ),
         )
 
@@ -158,13 +137,15 @@ class Uplinks(FlowService[Compiled]):
         await self._policy.budgets.set_site(section.site)
         self._refused.kinds.update({name: spec.model.kind for name, spec in section.site.uplinks.items()})
         await self._refused.set_uplinks(section.site.uplinks)
-        layouts = section.layouts
+        layouts, topics = section.layouts, FeatureTopics(section.site)
+        self._topic_errors = topics.errors
         for name, spec in section.site.uplinks.items():
             one = self._running.get(name)
             if one is None:
                 parts = section.uplinks[name]
                 self._count += 1
-                one = self._running[name] = RunningUplink(spec, parts, self._made(spec, parts), self._count)
+                uplink = self._made(spec, parts, topics.on(name))
+                one = self._running[name] = RunningUplink(spec, parts, uplink, self._count)
                 one.delivered_ns = self._clock.monotonic_ns()
                 one.uplink.connect(self._feed(name, layouts))
                 self._supervisor.spawn(one.task, one.uplink.run)
@@ -228,10 +209,11 @@ class Uplinks(FlowService[Compiled]):
         return await running.uplink.publish_document(topic, payload)
 
     async def _accept_document(self, uplink: str, topic: bytes, payload: bytes) -> None:
-        acceptor = self._documents()
-        if acceptor is None:
+        intakes = self._ports.service(UplinkIntakes)
+        if intakes is None:
             raise StorageError("documents are not served now")
-        await acceptor.accept_document(uplink, topic, payload)
+        file_name = topic.decode(errors="replace").replace("/", "-")
+        await intakes.intake_of(uplink).accept(payload, file_name=file_name)
 
     def _are_drained(self) -> bool:
         """Whether every far end that is there has acknowledged all there is for it."""
@@ -243,15 +225,15 @@ class Uplinks(FlowService[Compiled]):
                 return False
         return True
 
-    def _made(self, spec: UplinkSpec, parts: CompiledUplink) -> Uplink:
+    def _made(self, spec: UplinkSpec, parts: CompiledUplink, topics: Sequence[UplinkTopics]) -> Uplink:
         name = spec.name
         ports = UplinkPorts(
             clock=self._clock,
             launch=self._supervisor.launch,
-            run_in_thread=self._run_in_thread,
-            filesystem=self._filesystem,
-            state=self._state,
-            commands=self._commands_of(name),
+            run_in_thread=self._ports.run_in_thread,
+            filesystem=self._ports.filesystem,
+            state=self._ports.state,
+            commands=self._commands_with(topics),
             image=lambda: self._hub.image,
             position=lambda: self._hub.position,
             status=partial(self._birth, name),
@@ -269,28 +251,19 @@ class Uplinks(FlowService[Compiled]):
             _log.exception("uplink cannot be made", extra={"uplink": name, "kind": spec.kind})
             return FailedUplink(f"its kind, {spec.kind}, fails: {type(error).__name__}: {error}")
 
-    def _commands_of(self, name: str) -> UplinkCommands:
-        commands = self._commands
-        shadows = [one for one in self._site.shadows if one.uplink == name]
-        if shadows:
-            topics = frozenset([f"{one.topic}/set" for one in shadows])
-            filters = [(one, 1) for one in dict.fromkeys([one.topic_filter for one in shadows])]
-            commands = BesideCommands(commands, partial(_hand_over, self._shadows), topics, filters)
-        if answers := self._site.analyze.answers_on(name):
-            commands = BesideCommands(
-                commands, partial(_hand_over, self._analysis), [answers], [(answers, 1)]
-            )
-        news = None if self._site.fleet is None else self._site.fleet.section.notify
-        if news is not None and news.uplink == name:
-            commands = BesideCommands(
-                commands, partial(_hand_over, self._fleet), [news.topic], [(news.topic, 1)]
-            )
-        rules = [one for one in self._site.alarms.commands if one.uplink == name]
-        if rules:
-            from gateway.features.alarms.messages import CommandsWithAlarms  # for sites that have them
-
-            names = {"gateway": self._site.name, "site": self._site.site}
-            commands = CommandsWithAlarms(commands, rules, names, self._alarms)
+    def _commands_with(self, topics: Sequence[UplinkTopics]) -> UplinkCommands:
+        """Return the command service of one uplink, which passes these topics on to features."""
+        commands: UplinkCommands = self._ports.host(CommandDispatcher)
+        for entry in topics:
+            try:
+                receive = entry.receiver(self._ports)
+            except Exception as error:  # noqa: BLE001 - values must still be delivered
+                _log.exception("a feature cannot receive its topics", extra={"uplink": entry.uplink})
+                why = f"{', '.join(entry.filters)} is not subscribed to: {type(error).__name__}: {error}"
+                self._topic_errors = (*self._topic_errors, why)
+            else:
+                filters = list(entry.filters.items())
+                commands = BesideCommands(commands, receive, entry.topics or entry.filters, filters)
         return commands
 
     def _feed(self, name: str, layouts: Sequence[Layout]) -> UplinkFeed:
@@ -335,7 +308,7 @@ class Uplinks(FlowService[Compiled]):
     def health(self) -> ServiceHealth:
         """A warning for each that delivers nothing for long: its values wait on disk."""
         warnings = (*dict.fromkeys(self._silence_warnings().values()), *self._budget_warnings().values())
-        return ServiceHealth(warnings=warnings, names_itself=True)
+        return ServiceHealth(warnings=(*warnings, *self._topic_errors), names_itself=True)
 
     def components(self) -> Iterator[Component]:
         """As `Part.components`."""
@@ -417,14 +390,12 @@ class Uplinks(FlowService[Compiled]):
 
     # For `/v1/uplinks`
 
-    def handlers(self) -> Mapping[str, Handler]:
-        """As `Answering.handlers`."""
-        return {
-            REFUSED_PATH: self._refused.answer,
-            PATH: lambda method, path, query, _who: answer_lines(self._line_list, method, path, query),
-        }
+    def refused_requests(self) -> RefusedRequests:
+        """As `RefusedSource.refused_requests`."""
+        return self._refused.requests()
 
-    def _line_list(self) -> LineList:
+    def line_list(self) -> LineList:
+        """As `LineSource.line_list`."""
         policy = self._policy
         return LineList(
             uplinks=tuple(
@@ -482,12 +453,3 @@ class Uplinks(FlowService[Compiled]):
             sends_less=self._policy.reason(name),
             spared_values_total=self._policy.spared(name),
         )
-
-
-def _hand_over(find: Callable[[], object], message: CommandMessage) -> None:
-    """To the service that is found, if it runs: nobody else waits for the message."""
-    service = find()
-    if isinstance(service, TakesMessages):
-        service.hear(message)
-    else:
-        message.acknowledge()

@@ -38,19 +38,10 @@ from gateway.cluster.cache.config import CacheSection
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.storage.config import EtcdSection, NatsSection, S3Section, StorageSection
 from gateway.cluster.storage.sites.config import OtherSite, SendByLabel, SiteLine, SiteRule, SitesSection
-from gateway.config.alarms import (
-    AlarmCommands,
-    AlarmCondition,
-    AlarmLimit,
-    AlarmPublish,
-    AlarmRate,
-    AlarmsSection,
-    DeviceAlarm,
-    TagAlarm,
-)
+from gateway.config.alarms import AlarmCondition, AlarmLimit, AlarmRate, DeviceAlarm, TagAlarm
 from gateway.config.bridges import DeviceBridge, ServerBridge
 from gateway.config.console import ConsoleOpenId, ConsoleProxy, ConsoleSection
-from gateway.config.document_models import DestinationModel, DocumentRoute, DocumentsSection, SourceModel
+from gateway.config.document_models import DestinationModel, DocumentRoute, SourceModel
 from gateway.config.journal import HistorySection, JournalSection
 from gateway.config.lines import Rs485Mode
 from gateway.config.model import Model
@@ -74,7 +65,9 @@ from gateway.config.reconnect import Reconnect
 from gateway.config.slow_lines import Budget, SlowReport
 from gateway.config.tag import HomeAssistantTag, Tag, Write
 from gateway.config.virtual import VirtualTag
-from gateway.features.alarms.config import MailServer, MessageTopic, NotifySection, Recipient
+from gateway.features.alarms.config import AlarmCommands, AlarmPublish, AlarmsSection
+from gateway.features.alarms.notifications.config import MailServer, MessageTopic, NotifySection, Recipient
+from gateway.features.documents.config import DocumentsSection
 from gateway.features.forecasts.config import AnalyzeSection
 from gateway.features.shadows.config import Sync
 from gateway.fleet.config import FleetProxy, FleetSection, FleetServer, FleetShare, FleetWebhook

@@ -7,10 +7,10 @@ import re
 from pathlib import Path
 
 from gateway.core.components import ComponentKind
-from gateway.features.alarms.config import Recipient
+from gateway.features.alarms.notifications.config import Recipient
 from gateway.pipeline.plan.plugins import drivers_with
 from gateway.pipeline.plan.uplink_plugins import UplinkModels
-from gateway.runtime.service_list import SERVICES
+from gateway.runtime.service_list import service_kinds
 from tests.matrix.kinds import REPORTERS, VARIANTS, Gap
 from tests.matrix.plant import Plant
 from tests.matrix.rows import ALL, NO_DOCUMENTS, PLANT, Fault, Named, without_row
@@ -31,7 +31,7 @@ def test_each_driver_service_and_way_to_notify_has_a_row() -> None:
         *(f"{kind} {driver}" for kind, part in DRIVER_PARTS.items() for driver in drivers_with(part)),
         *(f"uplink {kind}" for kind in UplinkModels()),
         *(f"recipient {way}" for way in ways),
-        *(f"service {service.name}" for service in SERVICES),
+        *(f"service {service.name}" for service in service_kinds()),
     }
     assert found == VARIANTS.keys(), "add a row to tests/matrix/rows.py, and name it in kinds.py"
 

@@ -1,168 +1,163 @@
-"""All that the management API serves, loaded with the first request."""
+"""Everything that the management API serves, loaded with the first request."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import logging
+from collections.abc import Iterable, Iterator
 from functools import cache
-from pathlib import Path
 from typing import Final
 
 from gateway.aio.threads import Worker
+from gateway.api.host_routes import host_routes
 from gateway.api.management.access import Access
 from gateway.api.management.catalogue import machine_zone
 from gateway.api.management.certificate import certificate_routes
+from gateway.api.management.commands import ManualCommands
 from gateway.api.management.configuration_files import ConfigurationFiles
 from gateway.api.management.configuration_secrets import SecretsResource
-from gateway.api.management.configuration_setup import ConfigurationPorts, configuration_resource
+from gateway.api.management.configuration_setup import configuration_resource
 from gateway.api.management.discovery import DiscoveryResource
-from gateway.api.management.handed_on import handed_on
+from gateway.api.management.history import HistoryResource
 from gateway.api.management.jobs import Jobs
-from gateway.api.management.operation import OperationPorts, operation_routes
+from gateway.api.management.journal import JournalResource
+from gateway.api.management.links import LinkResource
+from gateway.api.management.machine import MachineResource
+from gateway.api.management.parts import ManagementParts
+from gateway.api.management.records import Records
 from gateway.api.management.router import Router
-from gateway.api.management.status_routes import StatusRoutes
-from gateway.api.management.system import SystemPorts, system_routes
+from gateway.api.management.system import about_route
+from gateway.api.management.tag_changes import ChangeLog
 from gateway.api.management.translation import TranslationResource
+from gateway.api.ports import Configuration, Devices, Ports
 from gateway.api.request import Answer, Request, answer
 from gateway.api.route import ANYBODY, Route
-from gateway.api.routes import Routes
-from gateway.cluster.storage.api.applications import ApplicationRoutes, AskStorage
-from gateway.cluster.storage.api.lead_routes import LeadRoutes
-from gateway.cluster.storage.api.verification_routes import VerificationRoutes
-from gateway.core.clock import Clock
-from gateway.disk.filesystem import FileSystem
+from gateway.api.route_table import API, feature_routes
 from gateway.disk.state_directory import JOBS, RESTORE_RESULT
-from gateway.features.alarms.history_routes import AlarmRoutes
-from gateway.features.documents.console_routes import DocumentResource
-from gateway.features.documents.history import DocumentHistory
-from gateway.fleet.api import FleetRoutes
-from gateway.fleet.locations import Locations
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.status.own_version import own_version
+from gateway.pipeline.status.recent_logs import RecentLogs
+from gateway.pipeline.status.status import Status
+
+_log = logging.getLogger("gateway.management")
+
+CONSOLE_PREFIXES: Final = (
+    f"{API}/tags",
+    f"{API}/live",
+    f"{API}/history.csv",
+)  # the console serves them itself
 
 
 class Resources:
-    """Each brings its routes."""
+    """The router of `/api/v1`, and the threads and state of its routes."""
 
-    def __init__(
-        self,
-        *,
-        routes: Routes,
-        commands: CommandDispatcher,
-        hub: Hub,
-        clock: Clock,
-        state: Path,
-        filesystem: FileSystem,
-        configuration: ConfigurationPorts,
-        operation: OperationPorts,
-        system: SystemPorts,
-        alarms: Callable[[], object],
-        notifying: Callable[[], object],
-        documents: Callable[[], object],
-        ask_storage: AskStorage,
-    ) -> None:
-        """`routes`: the handlers of the HTTP service. `alarms()`, `documents()` …: the services, or None."""
-        self._compiled: Compiled
-        self.access: Final = Access(state, clock=clock, filesystem=filesystem)
-        status = StatusRoutes(routes)
+    def __init__(self, ports: Ports, compiled: Compiled, encoding: Worker) -> None:
+        """`encoding` is the thread for large responses."""
+        self._ports: Final = ports
         self._reading: Final = Worker("looking")  # never behind a check of a large configuration
-        self._worker: Final = Worker("configuration")
-        self._backups: Final = Worker("backups")  # some gigabytes take minutes
-        log = self.access.log
+        self._configuring: Final = Worker("configuration")
+        self.access: Final = Access(ports.state, clock=ports.clock, filesystem=ports.filesystem)
+        self.use(compiled)
         jobs = Jobs(
-            state / JOBS,
-            clock=clock,
+            ports.state / JOBS,
+            clock=ports.clock,
             worker=self._reading,
-            launch=system.launch,
-            ended=state / RESTORE_RESULT,
+            launch=ports.supervisor.launch,
+            ended=ports.state / RESTORE_RESULT,
         )
-
-        @cache
-        def files() -> ConfigurationFiles:
-            return ConfigurationFiles(configuration.filesystem, configuration.home, state)
-
-        changes = configuration_resource(
-            configuration, files, state=state, clock=clock, worker=self._worker, log=log
+        self.parts: Final = ManagementParts(
+            audit=self.access.log, jobs=jobs, worker=self._reading, slow_worker=Worker("slow work")
         )
-        self.routes: Final = (
+        routes = (
             *self.access.routes(),
-            *handed_on(status, has_cluster=self._has_cluster),
-            *operation_routes(
-                operation,
-                status=status,
-                commands=commands,
-                hub=hub,
-                clock=clock,
-                state=state,
-                worker=self._reading,
-            ),
-            *system_routes(
-                system,
-                jobs=jobs,
-                state=state,
-                clock=clock,
-                worker=self._reading,
-                reads_backups=self._backups,
-                log=log,
-                zone=lambda: self._compiled.site.time_zone or machine_zone(),
-            ),
-            *DiscoveryResource(
-                jobs,
-                home=configuration.home,
-                driver_of=self._driver_of,
-                files=files,
-                worker=self._reading,
-                log=log,
-            ).routes(),
-            *certificate_routes(log),
-            *ApplicationRoutes(ask_storage, log).routes(),
-            *LeadRoutes(ask_storage, log).routes(),
-            *VerificationRoutes(ask_storage, log).routes(),
-            *FleetRoutes(Locations.of(state), log).routes(),
-            *AlarmRoutes(alarms=alarms, notifying=notifying, clock=clock).routes(),
-            *DocumentResource(documents, DocumentHistory(state, self._reading), clock=clock).routes(),
-            *changes.routes(),
-            *SecretsResource(
-                configuration.home,
-                state,
-                worker=self._worker,
-                take_over=changes.change_secret,
-            ).routes(),
-            *TranslationResource(
-                configuration.home, compiled=lambda: self._compiled, worker=self._worker
-            ).routes(),
-            Route(
-                method="GET",
-                path="/openapi.json",
-                role=ANYBODY,
-                handle=self._describe,
-                summary="This API, as OpenAPI 3.1 describes it.",
-            ),
+            *host_routes(ports, encoding),
+            *self._operation_routes(),
+            *self._system_routes(),
+            *self._configuration_routes(),
         )
-        self.router: Final = Router(self.routes)
-
-    def _has_cluster(self) -> bool:
-        site = self._compiled.site
-        return site.cluster is not None or site.cache is not None
-
-    def _driver_of(self, link: str) -> str | None:
-        found = self._compiled.site.links.get(link)
-        return None if found is None else found.driver
-
-    async def _describe(self, _request: Request) -> Answer:
-        from gateway.api.management.openapi import document
-
-        return await self._reading.run(lambda: answer(document(self.routes, version=own_version())))
+        self.router: Final = Router(routes, feature_routes(ports), reserved=CONSOLE_PREFIXES)
 
     def use(self, compiled: Compiled) -> None:
-        """The configuration from now on."""
+        """Use this configuration from now on."""
         self._compiled = compiled
         self.access.use(compiled.site.console)
 
     def close(self) -> None:
-        """Give threads back."""
+        """End the threads."""
         self.access.close()
-        self._worker.close()
+        self._configuring.close()
         self._reading.close()
-        self._backups.close()
+        self.parts.slow_worker.close()
+
+    def _operation_routes(self) -> Iterator[Route]:
+        ports, worker = self._ports, self._reading
+        hub, status, clock = ports.host(Hub), ports.host(Status), ports.clock
+        yield from ManualCommands(
+            ports.host(CommandDispatcher), image=lambda: hub.image, clock=clock
+        ).routes()
+        yield from ChangeLog(ports.state, worker).routes()
+        yield from HistoryResource(ports.host(HistoryService)).routes()
+        yield from LinkResource(status, ports.host(Devices), hub=hub, clock=clock).routes()
+        yield from JournalResource(ports.host(Journal), status, worker=worker).routes()
+        yield from MachineResource(ports.state, clock=clock, worker=worker).routes()
+
+    def _system_routes(self) -> Iterator[Route]:
+        ports, worker = self._ports, self._reading
+        yield from Records(ports.host(RecentLogs), ports.state, worker, zone=self._time_zone).routes()
+        yield from self.parts.jobs.routes()
+        yield from certificate_routes(self.access.log)
+        yield about_route(worker)
+        yield Route(
+            method="GET",
+            path="/openapi.json",
+            role=ANYBODY,
+            handle=self._describe,
+            summary="This API, as OpenAPI 3.1 describes it.",
+        )
+
+    def _configuration_routes(self) -> Iterator[Route]:
+        ports, worker, log = self._ports, self._configuring, self.access.log
+        home = ports.host(Configuration).directory
+
+        @cache
+        def files() -> ConfigurationFiles:
+            return ConfigurationFiles(ports.filesystem, home, ports.state)
+
+        changes = configuration_resource(ports, files, worker=worker, log=log)
+        yield from DiscoveryResource(
+            self.parts.jobs, home=home, driver_of=self._driver_of, files=files, worker=self._reading, log=log
+        ).routes()
+        yield from changes.routes()
+        yield from SecretsResource(home, ports.state, worker=worker, take_over=changes.change_secret).routes()
+        yield from TranslationResource(home, compiled=lambda: self._compiled, worker=worker).routes()
+
+    def _time_zone(self) -> str:
+        return self._compiled.site.time_zone or machine_zone()
+
+    def _driver_of(self, link: str) -> str | None:
+        spec = self._compiled.site.links.get(link)
+        return None if spec is None else spec.driver
+
+    async def _describe(self, _request: Request) -> Answer:
+        from gateway.api.management.openapi import document
+
+        routes = self.router.table.routes()
+        return await self._reading.run(
+            lambda: answer(document(self._describable(routes), version=own_version()))
+        )
+
+    def _describable(self, routes: Iterable[Route]) -> Iterator[Route]:
+        """Leave out the routes of features whose types have no JSON Schema."""
+        from gateway.api.management.openapi import document
+
+        for route in routes:
+            try:
+                if feature := self.router.table.feature_of(API + route.path):
+                    document([route], version="")
+            except Exception:  # noqa: BLE001 - the other routes are still described; it is logged
+                _log.exception("cannot describe a route", extra={"feature": feature, "route": str(route)})
+            else:
+                yield route

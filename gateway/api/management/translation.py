@@ -15,6 +15,7 @@ from gateway.aio.threads import Worker
 from gateway.api.request import Answer, Refused, Request, answer
 from gateway.api.route import Route
 from gateway.config.document_maps import DocumentMaps
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.documents import load_document_map
 from gateway.config.files import MAIN_FILE
 from gateway.config.maps import Given, Maps, load_map
@@ -256,7 +257,7 @@ class TranslationResource:
             gateway=site.name,
             site=site.site or "site",
             patients=PatientsOfCase(),
-            systems={} if site.documents is None else site.documents.systems,
+            systems={} if (documents := site.section(DocumentsSpec)) is None else documents.systems,
         )
         text = asked.text
         if translator.spec.type != "json" and text.lstrip()[:1] not in {"{", "["}:

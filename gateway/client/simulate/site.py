@@ -8,6 +8,7 @@ from typing import Any, Protocol, TypeAlias, TypeVar
 
 import msgspec
 
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.site import LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.point import Value
@@ -53,12 +54,14 @@ class SimulatedSite(msgspec.Struct, frozen=True, kw_only=True):
 
     def sources(self, model: type[Model]) -> dict[str, Model]:
         """The same for sources of documents, by name."""
-        ends = {} if self.site.documents is None else self.site.documents.sources
+        documents = self.site.section(DocumentsSpec)
+        ends = {} if documents is None else documents.sources
         return {name: one.model for name, one in ends.items() if isinstance(one.model, model)}
 
     def destinations(self, model: type[Model]) -> dict[str, Model]:
         """The same for their destinations."""
-        ends = {} if self.site.documents is None else self.site.documents.destinations
+        documents = self.site.section(DocumentsSpec)
+        ends = {} if documents is None else documents.destinations
         return {name: one.model for name, one in ends.items() if isinstance(one.model, model)}
 
 

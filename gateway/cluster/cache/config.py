@@ -7,9 +7,10 @@ from typing import Annotated, Literal
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
-from gateway.cluster.config import MEMBERS_MAX, ClusterSection, MemberNumbers, cluster_name
+from gateway.cluster.config import MEMBERS_MAX, ClusterSection, MemberNumbers, cluster_name, watch_tls_files
 from gateway.config.certificate_keys import all_or_none_problems
 from gateway.config.model import Model
+from gateway.config.reading import Reading
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text
 from gateway.core.errors import Problem
 
@@ -77,3 +78,21 @@ class CacheSection(Model):
 
 class MemberCache(CacheSection):
     """The same on a member: its store is that of its own cluster."""
+
+
+def read_cache(reading: Reading) -> CacheSection | None:
+    """Return the section. On a member of a cluster, it need not describe the cluster."""
+    section, cluster = reading.model(CacheSection), reading.section(ClusterSection)
+    if section is None:
+        return None
+    if section.cluster:
+        watch_tls_files(reading, section, (section.ca, section.cert, section.key_file))
+        return section
+    if cluster is not None and cluster.algorithm != "pbft":
+        return section.of_member(cluster)
+    place = reading.host.root.items[reading.key].place
+    if cluster is not None:
+        reading.faults.add((place, "cache with pbft", "another algorithm"))
+    elif not reading.is_written("cluster"):
+        reading.faults.add((place, "cache on a gateway that is no member", "cluster and members in it"))
+    return None

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from gateway.cluster.config import DOUBTERS_MIN, survivors
+from gateway.cluster.config import DOUBTERS_MIN, ClusterSection, survivors
 from gateway.cluster.consensus.strategy import Members, Snapshot
 from gateway.cluster.embedded.birth import DIRECTORY, Birth, birth_file, is_begun
 from gateway.cluster.embedded.settings import GROUP
@@ -25,7 +25,7 @@ from gateway.pipeline.plan.kinds import kinds
 
 def begin(config: Path, state: Path | None, *, is_joining: bool, snapshot: Path | None = None) -> str:
     """What was done, for people. Raises `GatewayError` where there is a member already."""
-    section = load(config, kinds()).cluster
+    section = load(config, kinds()).section(ClusterSection)
     if section is None:
         raise ConfigError(
             f"{config}: no section `cluster`, expected cluster: {{name: …, member: …, members: …}}"

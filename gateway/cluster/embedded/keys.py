@@ -8,6 +8,7 @@ from pathlib import Path
 
 from gateway.aio.clock import SystemClock
 from gateway.cluster.byzantine_client import ByzantineClient
+from gateway.cluster.config import ClusterSection
 from gateway.cluster.embedded.settings import GROUP, identity_of, places_of
 from gateway.cluster.keyring import Keyring, Secret, is_name, number_of, read_public, read_secret
 from gateway.config.load import load
@@ -39,7 +40,7 @@ def ask_all(config: Path, secret_file: Path, key: str, value: str | None = None)
     Raises `GatewayError` where too few agree.
     """
     site = load(config, kinds())
-    section = site.cluster
+    section = site.section(ClusterSection)
     if section is None or section.public_file is None:
         raise ConfigError(
             f"{config}: found no cluster with algorithm: pbft, whose members sign what they say"

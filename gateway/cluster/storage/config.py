@@ -7,10 +7,13 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, Field
 
-from gateway.cluster.config import MEMBERS_MAX
+from gateway.cluster.config import MEMBERS_MAX, ClusterSection
 from gateway.config.installing import lacking
 from gateway.config.model import Model
+from gateway.config.networks import is_local
+from gateway.config.reading import Reading
 from gateway.config.secret_marks import NotSecret, SecretInUrl
+from gateway.config.tree import Mapping as MappingNode
 from gateway.config.values import FileRef, Host, HostPort, Text, url
 from gateway.core.errors import Problem
 
@@ -202,3 +205,34 @@ class StorageSection(Model):
             yield Problem(("copies_min",), str(self.copies_min), f"at most copies, which is {self.copies}")
         if lack := lacking("grpc", package="grpcio", extra="storage"):
             yield Problem((), *lack)
+
+
+def read_storage(reading: Reading) -> StorageSection | None:
+    """Return the section with absolute paths."""
+    section, cluster, node = reading.model(StorageSection), reading.section(ClusterSection), reading.node
+    if not reading.is_written("cluster"):
+        reading.error((), "storage on a gateway that is no member", "`cluster`, which may have one member")
+    elif cluster is not None and cluster.algorithm == "pbft":
+        reading.error((), "storage with pbft", "another algorithm")
+    if section is None or not isinstance(node, MappingNode):
+        return section
+    for name, copies in (("copies", section.copies), ("copies_min", section.copies_min)):
+        if (
+            cluster is not None
+            and name in node.items
+            and copies is not None
+            and copies > len(cluster.members)
+        ):
+            reading.error(
+                (name,), f"{name}: {copies}", f"at most {len(cluster.members)}, as the cluster has members"
+            )
+    for name, part in (("etcd", section.etcd), ("nats", section.nats), ("s3", section.s3)):
+        if part is not None:
+            checked = reading.with_files(part, node.items[name], owner=f"storage.{name}")
+            section = section.model_copy(update={name: checked})
+    for address in (section.listen, section.http) if section.tls == "off" else ():
+        if address is not None and not is_local(address.host):
+            found = f"the storage platform on {address} without TLS: tokens can be read on the way"
+            expected = "auto, or 127.0.0.1 behind a proxy with TLS"
+            reading.result.open_doors.append(Problem((reading.key, "tls"), found, expected))
+    return reading.with_files(section, node)

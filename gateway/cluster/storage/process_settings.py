@@ -13,6 +13,7 @@ from gateway.api.management.wire import (
     SitesSettings,
     StorageSettings,
 )
+from gateway.cluster.config import ClusterSection
 from gateway.cluster.storage.config import EtcdSection, NatsSection, S3Section, StorageSection
 from gateway.cluster.storage.sites.config import SitesSpec
 from gateway.config.site import Site
@@ -25,7 +26,7 @@ COPIES: Final = 2  # of an object, where nothing else is said and there are as m
 
 def settings_of(site: Site, socket: Path) -> StorageSettings:
     """For the process. Raises `ConfigError`. Blocks."""
-    section, cluster = site.storage, site.cluster
+    section, cluster = site.section(StorageSection), site.section(ClusterSection)
     assert section is not None
     assert cluster is not None  # see `gateway.config.load`
     http = section.http
@@ -48,7 +49,7 @@ def settings_of(site: Site, socket: Path) -> StorageSettings:
         etcd=None if section.etcd is None else _etcd_settings(section.etcd),
         s3=None if section.s3 is None else _s3_settings(section.s3),
         nats=None if section.nats is None else _nats_settings(section.nats),
-        sites=None if site.sites is None else _sites_settings(site.site, site.sites),
+        sites=None if (sites := site.section(SitesSpec)) is None else _sites_settings(site.site, sites),
     )
 
 

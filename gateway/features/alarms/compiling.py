@@ -1,58 +1,83 @@
-"""Alarms of a configuration. A site without any loads nothing of the alarm engine."""
+"""The planner of alarms. Every site imports it, so it loads the rest of the feature only if needed."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
 
 from gateway.config.device_tags import tags_with
-from gateway.config.site import AlarmRule, Site
+from gateway.config.site import Site
 from gateway.config.tag import has_alarm
-from gateway.core.alarms import EVENTS, FaultReportingLink, link_source, site_source, uplink_source
-from gateway.core.point import Layout, Point, Priority, ValueType
+from gateway.core.alarms import (
+    EVENTS,
+    ConnectedSites,
+    FaultReportingLink,
+    link_source,
+    site_source,
+    uplink_source,
+)
+from gateway.core.errors import Problem
+from gateway.pipeline.plan.planners import PlanInput, Planner
 
 if TYPE_CHECKING:
+    from gateway.features.alarms.notifications.config import NotifySpec
     from gateway.features.alarms.plan import AlarmPlan
 
 
-def alarm_layouts(rules: Collection[AlarmRule], known: Iterable[Layout]) -> Iterator[Layout]:
-    """Where changes of alarms stand in the journal, if they are sent: the same layout as long as they are."""
-    if rules:
-        before = next((layout for layout in known if layout.device == EVENTS), None)
-        point = Point(device=EVENTS, tag="changes", type=ValueType.STRING, priority=Priority.ALARM)
-        yield before or Layout(device=EVENTS, scan="", points=[point])
-
-
 def has_own_alarms(site: Site) -> bool:
-    """Whether the gateway raises alarms about itself: where somebody may look at them."""
-    is_looked_at = site.sections & {"alarms", "console"} or site.notify is not None
-    return site.alarms.own and bool(is_looked_at)
+    """Return whether the gateway raises alarms about itself: only if a person can see them."""
+    if not site.sections & {"alarms", "console"} and _notify_of(site) is None:
+        return False
+    from gateway.features.alarms.config import alarms_of
+
+    return alarms_of(site).section.own
 
 
-def plan_alarms(
-    site: Site, layouts: Sequence[Layout], notes: Iterable[Layout], links: Iterable[object]
-) -> AlarmPlan | None:
-    """What the alarm engine works with; None for a site without alarms. `links`: compiled, servers too."""
+def _notify_of(site: Site) -> NotifySpec | None:
+    if "notify" not in site.sections:
+        return None
+    from gateway.features.alarms.notifications.config import NotifySpec
+
+    return site.section(NotifySpec)
+
+
+def _plan(compiled: PlanInput) -> AlarmPlan | None:
+    """Return the plan for the alarm engine, or None for a site without alarms."""
+    site = compiled.site
     reporting = {
-        name for parts in links if isinstance(parts, FaultReportingLink) for name in parts.fault_devices
+        name for link in compiled.links if isinstance(link, FaultReportingLink) for name in link.fault_devices
     }
     reporting |= {
-        uplink_source(one.name) for one in site.uplinks.values() if one.model.data_budget is not None
+        uplink_source(name) for name, uplink in site.uplinks.items() if uplink.model.data_budget is not None
     }
     watched = [
         device
         for device in site.devices.values()
         if device.model.alarm is not None or tags_with(device.tags, has_alarm)
     ]
-    if site.notify is not None:
-        reporting |= {f"notify {name}" for name in site.notify.to}
+    if (notify := _notify_of(site)) is not None:
+        reporting |= {f"notify {name}" for name in notify.to}
     if has_own_alarms(site):
         reporting |= {site.name, *map(link_source, site.links), *map(uplink_source, site.uplinks)}
-        if site.sites is not None:
-            reporting |= {site_source(name) for name in (site.site, *site.sites.section.others)}
+        if (sites := site.section(ConnectedSites)) is not None:
+            reporting |= {site_source(name) for name in (site.site, *sites.other_sites)}
     if not watched and not reporting:
         return None
     from gateway.features.alarms.plan import compile_alarms
 
-    events = next((layout for layout in notes if layout.device == EVENTS), None)
-    return compile_alarms(site, watched, layouts, reporting, events)
+    events = next((layout for layout in compiled.notes if layout.device == EVENTS), None)
+    return compile_alarms(site, watched, compiled.layouts, reporting, events)
+
+
+def _warnings(site: Site, plan: AlarmPlan | None) -> Iterable[Problem]:
+    """Return whatever keeps alarms from their recipients."""
+    notify = _notify_of(site)
+    if notify is None:
+        return ()
+    from gateway.features.alarms.notifications.coverage import coverage_of
+    from gateway.features.alarms.notifications.warnings import notify_warnings
+
+    return notify_warnings(notify, coverage_of(site, () if plan is None else plan.fault_devices))
+
+
+PLANNER: Final = Planner(plan=_plan, warnings=_warnings)

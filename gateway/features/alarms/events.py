@@ -8,15 +8,15 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.alarms import topic_of
-from gateway.config.site import AlarmRule
+from gateway.config.topics import topic_of
 from gateway.core.alarms import AlarmPriority, AlarmState
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.ports import Receipt
-from gateway.features.alarms.api import AlarmView, alarm_view
+from gateway.features.alarms.config import AlarmRule
+from gateway.features.alarms.payloads import AlarmView, alarm_view
 from gateway.pipeline.translate.match import Match
 
 WAITING_MAX: Final = 10_000

@@ -2,48 +2,55 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterator, Mapping
+from functools import partial
 from typing import Any, Final
 from urllib.parse import urlencode
 
 import msgspec
 
-from gateway.api.answers import Refusal
-from gateway.config.alarms import AlarmCommands, topic_of
+from gateway.api.ports import Ports
+from gateway.api.request import ErrorBody
+from gateway.api.topics import UplinkTopics
+from gateway.config.site import Site
+from gateway.config.topics import topic_of
 from gateway.core.decoding import DECODE_ERRORS
-from gateway.features.alarms.api import AlarmsDone, AlarmSource, request_of
-from gateway.pipeline.commands.beside_commands import BesideCommands
-from gateway.pipeline.flow.uplink import CommandMessage, UplinkCommands
+from gateway.features.alarms.config import AlarmCommands, alarms_of
+from gateway.features.alarms.payloads import AlarmsDone, AlarmSource, request_of
+from gateway.pipeline.flow.uplink import CommandMessage
 
 AT_ONCE_MAX: Final = 100
 ID_CHARACTERS_MAX: Final = 128
 
 
-class CommandsWithAlarms(BesideCommands):
-    """The command service of one uplink, which also takes commands for alarms.
+def topics(site: Site) -> Iterator[UplinkTopics]:
+    """Yield the topics on which each uplink takes commands for alarms."""
+    names = {"gateway": site.name, "site": site.site}
+    for uplink in site.uplinks:
+        commands = alarms_of(site).section.commands
+        if rules := {topic_of(rule.topic, names): rule for rule in commands if rule.uplink == uplink}:
+            filters = {topic: rule.qos for topic, rule in rules.items()}
+            yield UplinkTopics(uplink=uplink, filters=filters, receiver=partial(AlarmMessages, rules, names))
+
+
+class AlarmMessages:
+    """Receives the commands for alarms of one uplink.
 
     The keys of a message are those of a request to `/v1/alarms`, and `id`, which the answer repeats.
     """
 
-    def __init__(
-        self,
-        commands: UplinkCommands,
-        rules: Iterable[AlarmCommands],
-        names: Mapping[str, str],
-        alarms: Callable[[], object],
-    ) -> None:
-        """`names`: of gateway and site. `alarms()`: the alarm service, None where there is none."""
-        self._rules: Final = {topic_of(one.topic, names): one for one in rules}
-        filters = [(topic, one.qos) for topic, one in self._rules.items()]
-        super().__init__(commands, self._hear_command, self._rules, filters)
-        self._names: Final = dict(names)
-        self._alarms: Final = alarms
+    def __init__(self, rules: Mapping[str, AlarmCommands], names: Mapping[str, str], ports: Ports) -> None:
+        """`rules` is by topic. `names` has the names of the gateway and the site, for topics."""
+        self._rules: Final = rules
+        self._names: Final = names
+        self._ports: Final = ports
         self._under_way = 0
 
-    def _hear_command(self, message: CommandMessage) -> None:
+    def __call__(self, message: CommandMessage) -> None:
+        """Execute the command, then reply and acknowledge."""
         rule, identity = self._rules[message.topic], ""
 
-        def answer(found: AlarmsDone | Refusal) -> None:
+        def answer(found: AlarmsDone | ErrorBody) -> None:
             if rule.reply:
                 said = {**msgspec.to_builtins(found), **({"id": identity} if identity else {})}
                 message.reply(topic_of(rule.reply, self._names).encode(), msgspec.json.encode(said), rule.qos)
@@ -53,21 +60,21 @@ class CommandsWithAlarms(BesideCommands):
             fields = _fields(message)
             identity = str(fields.pop("id", ""))[:ID_CHARACTERS_MAX]
             request = request_of(urlencode(fields, doseq=True), who=f"uplink:{message.uplink}")
-            alarms = self._alarms()
-            if not isinstance(alarms, AlarmSource):
+            alarms = self._ports.service(AlarmSource, running_only=False)
+            if alarms is None:
                 raise ValueError("this gateway has no alarms")
             if self._under_way >= AT_ONCE_MAX:
                 raise ValueError(f"{AT_ONCE_MAX} commands for alarms are under way, try again")
         except ValueError as error:
-            answer(Refusal(str(error)))
+            answer(ErrorBody(str(error)))
             return
         self._under_way += 1
 
-        def settle(found: AlarmsDone | Refusal) -> None:
+        def settle(found: AlarmsDone | ErrorBody) -> None:
             self._under_way -= 1
             answer(found)
 
-        alarms.execute(request, done=settle, refused=lambda _code, why: settle(Refusal(why)))
+        alarms.execute(request, done=settle, refused=lambda _code, why: settle(ErrorBody(why)))
 
 
 def _fields(message: CommandMessage) -> dict[str, Any]:

@@ -16,6 +16,7 @@ from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, AlarmValue
 from gateway.core.figures import exact
 from gateway.core.point import Layout, Point, ValueType
 from gateway.features.alarms.alarm import AlarmSpec, Limit, Rate, Silence, State
+from gateway.features.alarms.config import alarms_of
 from gateway.features.alarms.silence import Source
 from gateway.pipeline.flow.image import stale_after_ns
 
@@ -88,10 +89,11 @@ def compile_alarms(
             if columns:
                 planned.append(PlannedLayout(source.layout, columns, specs))
             silences.extend(_silent_tags(device, source))
+    section = alarms_of(site).section
     return AlarmPlan(
         gateway=site.name,
-        flood=site.alarms.flood,
-        shelve_max_ns=site.alarms.shelve_max_ns,
+        flood=section.flood,
+        shelve_max_ns=section.shelve_max_ns,
         layouts=tuple(planned),
         silences=tuple(silences),
         fault_devices=frozenset(reporting),

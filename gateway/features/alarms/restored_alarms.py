@@ -8,7 +8,7 @@ from typing import TypeAlias
 import msgspec
 
 from gateway.config.site import Site
-from gateway.core.alarms import ActiveFaults, Fault, link_source, site_source, uplink_source
+from gateway.core.alarms import ActiveFaults, ConnectedSites, Fault, link_source, site_source, uplink_source
 from gateway.core.components import JOURNAL_NAME, STALL_NS, ComponentKind, ComponentState
 from gateway.features.alarms.system_faults import HOLD_NS, UPLINK_NS, UPLINK_PART, SystemFault, component_code
 from gateway.pipeline.status.model import HealthReport
@@ -105,9 +105,9 @@ def _groups(site: Site) -> Iterator[tuple[Group, _Subject | None]]:
         yield (link_source(name), ""), _Subject(kinds, component_code(name))
     for name in site.uplinks:
         yield (uplink_source(name), UPLINK_PART), _Subject((ComponentKind.UPLINK,), component_code(name))
-    if site.sites is not None:
+    if (sites := site.section(ConnectedSites)) is not None:
         yield (site_source(site.site), ""), _Subject((ComponentKind.SITE,))  # conflicts involve the others
-        for name in site.sites.section.others:
+        for name in sites.other_sites:
             yield (site_source(name), ""), _Subject((ComponentKind.SITE,), component_code(name))
 
 

@@ -23,6 +23,7 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run
 from gateway.cluster.api import PATH
 from gateway.cluster.client import ClusterClient
+from gateway.cluster.config import ClusterSection
 from gateway.cluster.embedded.begin import begin
 from gateway.cluster.embedded.keys import make_key
 from gateway.cluster.peers import MemberAddress
@@ -144,7 +145,7 @@ class _Demo:
             ]
             (config / "members.public").write_text("\n".join(lines))
         for own in folders:
-            section = load(own, kinds()).cluster
+            section = load(own, kinds()).section(ClusterSection)
             assert section is not None  # it is a demonstration of that
             member = Member(own.name, own, self._folder / own.name)
             member.state.mkdir()

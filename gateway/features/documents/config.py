@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
-from typing import Final
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+from pydantic import AfterValidator, Field
 
 from gateway.config.document_maps import DocumentMaps
 from gateway.config.document_models import (
@@ -12,44 +16,123 @@ from gateway.config.document_models import (
     UPLINK,
     DestinationModel,
     DocumentRoute,
-    DocumentsSection,
     DocumentsSpec,
     EndModel,
     EndSpec,
     SourceModel,
+    Texts,
 )
 from gateway.config.documents import DocumentMap
 from gateway.config.faults import Collector, Found, locate, validate
-from gateway.config.kinds import Kinds
+from gateway.config.kinds import DriverEnds, Kinds
 from gateway.config.links import kind_of, with_files
+from gateway.config.model import Model
 from gateway.config.patients import PatientsSection
+from gateway.config.reading import Reading
 from gateway.config.scalars import choice, one_of, shown
 from gateway.config.site import UplinkSpec
-from gateway.config.tree import FilePosition, Mapping, Node, is_null, plain
-from gateway.config.values import NAME_EXPECTED, is_name
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, plain
+from gateway.config.values import NAME_EXPECTED, Duration, Size, is_name
+from gateway.config.values import fault as value_fault
 from gateway.config.whole_file import digest_of_file
 from gateway.core.document_places import compile_place
 from gateway.core.errors import found_and_expected
 from gateway.core.orders import TellsOrders
 from gateway.core.patients import TellsAdmissions
+from gateway.features.documents.quality_warnings import warn_of_missing_quality
 
-SECTION: Final = "documents"
+_ADDRESS: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S+", re.ASCII)
 
 
-def documents_section(
-    root: Mapping,
-    kinds: Kinds,
-    faults: Collector,
-    *,
-    maps: DocumentMaps,
-    uplinks: dict[str, UplinkSpec],
-    names: tuple[str, str],
-) -> DocumentsSpec | None:
-    """What it says; None where there is none, or only faults. `names`: of the gateway and its site."""
-    node = root.items.get(SECTION)
-    if node is None or is_null(node):
+def _system_address(text: str) -> str:
+    if not _ADDRESS.fullmatch(text):
+        raise value_fault(
+            shown(text), "an address such as 'https://clinic.example/patients' or 'urn:oid:1.2.3'"
+        )
+    return text
+
+
+SystemAddress = Annotated[str, AfterValidator(_system_address)]
+
+
+class DocumentsSection(Model):
+    """Documents that pass through the gateway: messages, records and files."""
+
+    keep_ns: Annotated[int, Duration()] = Field(
+        "7d",
+        validate_default=True,
+        alias="keep",
+        description="How long documents stay after they were delivered, so that they can be sent again. Only "
+        "time in which the gateway runs counts.",
+    )
+    # Limit (Documents): All documents on disk.
+    # Beyond: Delivered documents are deleted early, the oldest first.
+    # Key: `max` of `documents`
+    max_bytes: Annotated[int, Size("10MB")] = Field(
+        "2GB",
+        validate_default=True,
+        alias="max",
+        description="Largest size of all documents on disk. Above it delivered documents are deleted early, "
+        "the oldest first.",
+    )
+    readers: Texts = Field(
+        None,
+        description="Users of this machine who may look at the content of documents with `gateway documents "
+        "show`. Default: nobody.",
+    )
+    patients: PatientsSection | None = Field(
+        None, description="Which patient has which device, for maps that write results of patients."
+    )
+    systems: dict[str, SystemAddress] = Field(
+        default_factory=dict,
+        description="URIs of the assigning authorities and code systems that messages name, for maps: "
+        '`{CLINIC: "https://clinic.example/patients"}`.',
+    )
+    sources: Annotated[dict[Any, Any], DriverEnds("source")] = Field(
+        default_factory=dict, description="Where documents come from."
+    )
+    destinations: Annotated[dict[Any, Any], DriverEnds("destination")] = Field(
+        default_factory=dict, description="Where documents go."
+    )
+    routes: list[DocumentRoute] = Field(
+        default_factory=list,
+        description="Which documents go to which destinations. Default: all of them to every destination.",
+    )
+
+
+def own_maps(node: Node, directory: Path, kinds: Kinds) -> list[Path]:
+    """Return the files of the site's own maps that routes name, also if the section has errors."""
+    routes = node.items.get("routes") if isinstance(node, Mapping) else None
+    names = [
+        name.value
+        for route in (routes.items if isinstance(routes, Sequence) else ())
+        if isinstance(route, Mapping)
+        and isinstance(name := route.items.get("map"), Scalar)
+        and isinstance(name.value, str)
+    ]
+    return DocumentMaps(directory, kinds.maps).own_of(dict.fromkeys(names))
+
+
+def read_documents(reading: Reading) -> DocumentsSpec | None:
+    """Return the section with its drivers' models and its maps, or None if it is null."""
+    host = reading.host
+    spec = None if is_null(host.root.items[reading.key]) else _spec_of(reading)
+    if spec is None:
         return None
-    section, found = validate(DocumentsSection, node, plain(node), root.places[SECTION])
+    warn_of_missing_quality(spec, host.publish, host.root.items.get("publish"), reading.faults)
+    reading.result.uplinks.update(spec.destinations)
+    files = reading.result.files
+    files += [str(file) for used in spec.maps.values() for file in (used.path, *used.shared.files)]
+    files += [file for source in spec.sources.values() for file in source.model.files()]
+    files += [file for destination in spec.destinations.values() for file in destination.model.files()]
+    return spec
+
+
+def _spec_of(reading: Reading) -> DocumentsSpec | None:
+    host, node, faults = reading.host, reading.node, reading.faults
+    kinds, uplinks = host.kinds, dict(host.topics.uplinks)
+    maps = DocumentMaps(host.directory, kinds.maps, host.sources)
+    section, found = validate(DocumentsSection, node, plain(node), reading.place)
     for fault in found:
         faults.add(fault)
     if section is None or not isinstance(node, Mapping):
@@ -91,8 +174,8 @@ def documents_section(
         destinations=destinations,
         routes=routes,
         maps={one.path.stem: one for one in taken.values()},
-        gateway=names[0],
-        site=names[1],
+        gateway="" if host.gateway is None else host.gateway.name,
+        site=host.topics.names.get("site", ""),
         patients=section.patients,
         readers=section.readers or (),
         systems=section.systems,

@@ -11,6 +11,7 @@ from gateway.core.quality import Quality
 from gateway.core.way import Step
 from gateway.pipeline.plan.bridges import routes_of
 from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.plan.planners import Planners
 from gateway.pipeline.plan.words import shown
 
 SHADOW: Final = "shadow"  # the step of a tag in `sync`
@@ -29,9 +30,9 @@ def onward(compiled: Compiled, point: Point, value: Value, quality: Quality) -> 
                 is_held = wanted is None and not route.shows_quality
                 name = f"→ {route.target.name}{how if not route.shows_quality else ': the quality'}"
                 yield Step(name="bridge", how=f"{name}: held back" if is_held else name, value=shown(wanted))
-    for shadow in site.shadows:
-        if any(one.point.name == point.name for one in shadow.points):
-            yield Step(name=SHADOW, how=shadow.topic, value=shown(value))
+    for name, texts in Planners(site).columns().items():
+        if point.name in texts:
+            yield Step(name=name, how=texts[point.name], value=shown(value))
     places: dict[str, tuple[str, Value]] = {}  # where entries name one place, that with an `expr` holds
     for exposure in site.expose:
         for exposed in exposure.points:

@@ -7,7 +7,10 @@ from typing import Annotated
 
 from pydantic import Field
 
+from gateway.config.faults import locate
 from gateway.config.model import Model, Name
+from gateway.config.reading import Reading
+from gateway.config.topics import Use
 from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
 
@@ -37,3 +40,18 @@ class AnalyzeSection(Model):
         for key, other in (("uplink", "topic"), ("topic", "uplink")):
             if getattr(self, key) is None and getattr(self, other) is not None:
                 yield Problem((other,), f"{other} without {key}", f"{key}: beside it")
+
+
+def read_analyze(reading: Reading) -> AnalyzeSection | None:
+    """Return the section with its topic as it is sent, and reserve that topic."""
+    section = reading.model(AnalyzeSection)
+    if section is None or not section.topic:
+        return section
+    name, node, topics = section.uplink or "", reading.node, reading.host.topics
+    topic = reading.own_topic(name, section.topic, node, purpose="questions", owner="analyze")
+    if not topic:
+        return None
+    place = locate(node, ("topic",), node.place)
+    topics.claim(topics.uplinks[name], f"{topic}/answer", Use(place, "answers", "analyze"))
+    topics.count_subscription(topics.uplinks[name], f"{section.topic}/answer", place)
+    return section.model_copy(update={"topic": topic})

@@ -3,23 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Annotated, Final, Literal
+from typing import Annotated, Final, Literal
 
 import msgspec
 from pydantic import Field
 
-from gateway.config.faults import Collector, locate, validate
+from gateway.cluster.cache.config import CacheSection
+from gateway.cluster.config import ClusterSection
+from gateway.config.faults import locate
 from gateway.config.model import Model, Name
 from gateway.config.publish import Patterns
+from gateway.config.reading import Reading
 from gateway.config.scalars import choice, clip, one_of, shown
-from gateway.config.site import DeviceSpec, ExposeRule, Site, TagSpec, UplinkSpec
-from gateway.config.tree import FilePosition, Node, Sequence, plain
+from gateway.config.site import DeviceSpec, Site, TagSpec, UplinkSpec
+from gateway.config.topics import Use, topic_of
+from gateway.config.tree import FilePosition, Node
 from gateway.config.values import Duration, Text
 from gateway.core.errors import PathPart, Problem
 from gateway.core.point import NUMBER_TYPES, Point, ValueType
-
-if TYPE_CHECKING:
-    from gateway.config.rules import Rules
 
 CLUSTER: Final = "cluster"
 """The uplink of what the gateways of a cluster share with each other."""
@@ -120,46 +121,41 @@ def shadows_of(site: Site) -> tuple[ShadowSpec, ...]:
     return () if spec is None else spec.shadows
 
 
-class SyncRules:
-    """Checks the section, and works out its patterns."""
+def read_sync(reading: Reading) -> SyncSpec | None:
+    """Return the shadows that the section's rules describe, if there are any."""
+    shadows = _SyncRules(reading).build()
+    reading.result.uplinks.update(shadow.uplink for shadow in shadows)
+    return SyncSpec(shadows) if shadows else None
 
-    def __init__(
-        self,
-        rules: Rules,
-        faults: Collector,
-        *,
-        exposed: Iterable[ExposeRule],
-        algorithm: str,
-        has_store: bool,
-    ) -> None:
-        """`exposed`: what clients of servers may switch. `algorithm`: the cluster's; empty for none.
 
-        `has_store`: whether that of a cluster is used, also from outside.
-        """
-        points = [one for rule in exposed for one in rule.points]
+class _SyncRules:
+    """Checks the section, and expands its patterns."""
+
+    def __init__(self, reading: Reading) -> None:
+        cluster = reading.section(ClusterSection)
+        points = [one for rule in reading.host.expose for one in rule.points]
         self._switched: Final = {one.point.name for one in points if one.model.write and one.model.is_switch}
-        self._rules: Final = rules
-        self._algorithm: Final = algorithm
-        self._has_store: Final = has_store
-        self._faults: Final = faults
+        self._reading: Final = reading
+        self._topics: Final = reading.host.topics
+        self._selection: Final = reading.host.selection
+        self._algorithm: Final = "" if cluster is None else cluster.algorithm
+        self._has_store: Final = cluster is not None or reading.section(CacheSection) is not None
+        self._faults: Final = reading.faults
         self._names: Final[dict[str, FilePosition]] = {}  # of documents
         self._owners: Final[dict[str, int]] = {}  # of tags: the rule that has each
 
-    def build(self, section: Node | None) -> tuple[ShadowSpec, ...]:
+    def build(self) -> tuple[ShadowSpec, ...]:
         """One for each device and topic."""
         found: dict[tuple[str, str, str], list[SyncedPoint]] = {}
         folders: list[ShadowSpec] = []
-        for index, node in enumerate(section.items if isinstance(section, Sequence) else ()):
-            model, faults = validate(Sync, node, plain(node), node.place)
-            for fault in faults:
-                self._faults.add(fault)
-            if model is None or faults or not self._is_sound(node, model):
+        for index, node, model in self._reading.entries(Sync):
+            if not self._is_sound(node, model):
                 continue
             if model.folder:
                 folders.extend(self._documents(node, model))
             else:
                 for device, tags in self._points(index, node, model):
-                    topic = self._rules.claim_shadow(node, model, device.name)
+                    topic = self._claim(node, model, device.name)
                     if topic:
                         own = found.setdefault((model.uplink, topic, device.name), [])
                         own.extend([SyncedPoint(tag.point, model) for tag in tags])
@@ -182,18 +178,33 @@ class SyncRules:
             expected = f"each folder in one rule (first: {self._names[model.folder]})"
             self._fault(node, ("documents",), f"{model.folder} again", expected)
             return
-        topic = self._rules.claim_shadow(node, model, "")
+        topic = self._claim(node, model, "")
         if topic:
             yield ShadowSpec(uplink=model.uplink, topic=topic, topic_filter=f"{topic}/set", documents=model)
 
+    def _claim(self, node: Node, model: Sync, device: str) -> str:
+        """Claim a shadow's topic, and the one with `/set` for the other end. Return the first, or ""."""
+        topics = self._topics
+        place, uplink = locate(node, ("topic",), node.place), topics.uplinks.get(model.uplink)
+        known = ("site", "gateway", "device") if model.match else ("site", "gateway")
+        if not topics.check(model.topic, place, known=known) or (uplink is None and model.uplink != CLUSTER):
+            return ""
+        topic = topic_of(model.topic, {"site": "", **topics.names, "device": device})
+        owner = device or f"the documents {model.folder}"
+        if uplink is not None:
+            topics.claim(uplink, topic, Use(place, "shadow", owner))
+            topics.claim(uplink, f"{topic}/set", Use(place, "commands", owner))
+            topics.count_subscription(uplink, f"{model.topic}/set", place)
+        return topic
+
     def _filter(self, topic: str) -> str:
         levels = ["+" if "{device}" in level else level for level in topic.split("/")]
-        return f"{self._rules.topic_of_gateway('/'.join(levels))}/set"
+        return f"{self._topics.of_gateway('/'.join(levels))}/set"
 
     def _is_sound(self, node: Node, model: Sync) -> bool:
-        is_sound = not model.match or self._rules.selection.check(node, model.match)
-        uplink = self._rules.uplink(model.uplink)
-        names = self._rules.uplink_names
+        is_sound = not model.match or self._selection.check(node, model.match)
+        uplink = self._topics.uplinks.get(model.uplink)
+        names = self._topics.uplink_names
         if model.uplink == CLUSTER and self._has_store and uplink is None:
             pass
         elif model.uplink not in names:
@@ -221,7 +232,7 @@ class SyncRules:
     def _points(self, index: int, node: Node, model: Sync) -> Iterator[tuple[DeviceSpec, list[TagSpec]]]:
         """Those that can be shared. One example is told of each fault."""
         told = set()
-        for device, names in self._rules.selection.matching(model.match):
+        for device, names in self._selection.matching(model.match):
             tags = [device.tags[name] for name in names]
             sound = []
             for tag in tags:

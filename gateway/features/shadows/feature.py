@@ -4,15 +4,26 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import CliCommand, Feature, Files
+from gateway.core.feature import CliCommand, Feature, Files, Section, ServiceEntry, Stage
 
 FEATURE: Final = Feature(
     contract=1,
     requires=("cluster",),
+    sections={
+        "sync": Section(
+            "config:Sync",
+            read="config:read_sync",
+            list_of="Tags whose wanted values the gateway and a cloud share.",
+        )
+    },
+    compile="plan:PLANNER",
+    routes={"/v1/shadow": "api:routes", "/v1/configuration": "change_requests:routes"},
     files=Files(
         secret_copies={"shared/configuration*": "configurations that a cloud proposes"},
         redact={"shadows": "files:shadows_without_secrets"},
     ),
     commands={"shadow": CliCommand("cli:shadow", "operate")},
     command_hooks="cli:Hooks",
+    services=(ServiceEntry(name="sync", stage=Stage.BEFORE_LINKS),),
+    topics="service:topics",
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 import msgspec
 
@@ -10,9 +11,11 @@ from gateway.config.site import Site
 from gateway.core.both_changed import BothChanged
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout
+from gateway.features.shadows.config import shadows_of
 from gateway.features.shadows.shadow import SyncedTag
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.report import ReportPolicy
+from gateway.pipeline.plan.planners import PlanInput, Planner
 
 STREAM = "sync"
 
@@ -51,7 +54,7 @@ def compile_sync(site: Site, layouts: Iterable[Layout]) -> SyncPlan:
     columns: dict[Layout, set[int]] = {}
     shadows: list[PlannedShadow] = []
     folders: list[PlannedFolder] = []
-    for spec in site.shadows:
+    for spec in shadows_of(site):
         if spec.documents is not None:
             name, rule = spec.documents.folder, spec.documents.both_changed
             folders.append(PlannedFolder(uplink=spec.uplink, topic=spec.topic, name=name, both_changed=rule))
@@ -72,7 +75,7 @@ def compile_sync(site: Site, layouts: Iterable[Layout]) -> SyncPlan:
         shadows.append(PlannedShadow(uplink=spec.uplink, topic=spec.topic, device=spec.device, tags=tags))
     led = [
         (one.uplink, one.topic)
-        for one in site.shadows
+        for one in shadows_of(site)
         if any(point.model.when == "leading" for point in one.points)
         or (one.documents is not None and one.documents.when == "leading")
     ]
@@ -85,3 +88,15 @@ def compile_sync(site: Site, layouts: Iterable[Layout]) -> SyncPlan:
     return SyncPlan(
         gateway=site.name, shadows=tuple(shadows), folders=tuple(folders), led=frozenset(led), stream=stream
     )
+
+
+def _plan(compiled: PlanInput) -> SyncPlan | None:
+    return compile_sync(compiled.site, compiled.layouts) if shadows_of(compiled.site) else None
+
+
+def _columns(site: Site) -> dict[str, dict[str, str]]:
+    topics = {synced.point.name: shadow.topic for shadow in shadows_of(site) for synced in shadow.points}
+    return {"shadow": topics} if topics else {}
+
+
+PLANNER: Final = Planner(plan=_plan, columns=_columns)

@@ -15,6 +15,10 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from gateway.cluster.cache.config import CacheSection
+from gateway.cluster.config import ClusterSection
+from gateway.fleet.config import FleetSpec
+
 if TYPE_CHECKING:
     from gateway.config.site import Site
     from gateway.pipeline.plan.compiled import Compiled
@@ -80,7 +84,7 @@ def answer(question: Question) -> CheckResult:
         errors += found.errors
     if site is None or errors:
         return CheckResult(release=own_version(), errors=tuple(errors))
-    fleet = None if site.fleet is None else site.fleet.section
+    fleet = None if (spec := site.section(FleetSpec)) is None else spec.section
     return CheckResult(
         release=own_version(),
         left_out=report.left_out,
@@ -98,7 +102,14 @@ def answer(question: Question) -> CheckResult:
 
 def _at_start(site: Site) -> str:
     """Of the sections of which a reload may leave a part to the next start."""
-    sections = (site.name, site.site, site.http, site.journal, site.cluster, site.cache)
+    sections = (
+        site.name,
+        site.site,
+        site.http,
+        site.journal,
+        site.section(ClusterSection),
+        site.section(CacheSection),
+    )
     text = repr(sections)
     for copy in (str(site.directory), os.environ.get("CREDENTIALS_DIRECTORY", "")):  # others for each check
         text = text.replace(copy, "")

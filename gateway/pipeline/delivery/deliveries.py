@@ -134,8 +134,8 @@ class Deliveries(Part):
         self._line_up()
         for kept in all_kept:
             self._drain_other_lane(site, kept)
-        alarms = {name: one.kept.alarms for (name, _lane), one in self._leaving.items() if one.kept.alarms}
-        self.routes = RuleCompiler(site, self.leaving_rules(), alarms).routes
+        events = {name: one.kept.events for (name, _lane), one in self._leaving.items() if one.kept.events}
+        self.routes = RuleCompiler(site, self.leaving_rules(), events).routes
 
     def _line_up(self) -> None:
         """What a rule has kept under its old topics goes before its newer values: they have one topic now.
@@ -275,7 +275,7 @@ class Deliveries(Part):
         """Describe the backlog of each uplink that has one."""
         counts: Counter[str] = Counter()
         for delivery in (*self._known.values(), *self._leaving.values()):
-            if delivery.kept.rule is not None or delivery.kept.alarms is not None:
+            if delivery.kept.rule is not None or delivery.kept.events is not None:
                 counts[delivery.kept.taker] += delivery.outbox.backlog
         return [f"up to {count} batches for uplink {name}" for name, count in counts.items() if count]
 

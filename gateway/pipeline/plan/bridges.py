@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from gateway.config.bridges import DeviceBridge
 from gateway.config.calculated import CalculatedTag
@@ -19,9 +19,6 @@ from gateway.pipeline.flow.virtual_plan import VirtualPlan
 from gateway.pipeline.plan.subscriptions import policy_of
 from gateway.pipeline.translate.expression import KIND_OF, ExpressionError, compile_expression
 from gateway.pipeline.translate.expression_inverse import invert
-
-if TYPE_CHECKING:
-    from gateway.pipeline.plan.compiled import Compiled
 
 CYCLE_SHOWN_MAX: Final = 12  # points of a circle that are named
 
@@ -78,11 +75,11 @@ def routes_of(rule: BridgeRule, one: BridgedPoint) -> Iterable[Route]:
 # What people see
 
 
-def bridge_lines(compiled: Compiled) -> list[str]:
+def bridge_lines(site: Site, plan: BridgePlan) -> list[str]:
     """For `gateway plan`: how many commands each line can come to, where every value changes all the time."""
     lines = []
-    scans = compiled.site.scans
-    for rule, stream in zip(compiled.site.bridge, compiled.bridges.streams, strict=True):
+    scans = site.scans
+    for rule, stream in zip(site.bridge, plan.streams, strict=True):
         per_s = 0.0
         for layout, columns in stream.columns.items():
             every_ns = max(scans[layout.scan].every_ns if layout.scan in scans else 0, stream.policy.min_ns)

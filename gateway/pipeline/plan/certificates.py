@@ -8,11 +8,8 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
-from pydantic import BaseModel
 
-from gateway.cluster.cache.config import MemberCache
-from gateway.cluster.storage.plan import storage_sections
-from gateway.config.links import file_reference
+from gateway.config.links import named_files
 from gateway.config.site import Site
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 
@@ -49,19 +46,12 @@ def ending_soon(site: Site, now: datetime.datetime) -> list[CertificateExpiry]:
 
 def _files(site: Site) -> Iterator[tuple[str, Path]]:
     """Whatever the configuration names that is no secret."""
-    models: list[tuple[str, BaseModel]] = [(f"link {link.name}", link.model) for link in site.links.values()]
-    models += [(f"uplink {uplink.name}", uplink.model) for uplink in site.uplinks.values()]
-    if site.cluster is not None:
-        models.append(("cluster", site.cluster))
-    if site.cache is not None and not isinstance(site.cache, MemberCache):  # else it has those above
-        models.append(("cache", site.cache))
-    models += storage_sections(site)
-    for where, model in models:
-        for name, field in type(model).model_fields.items():
-            reference, value = file_reference(field), getattr(model, name)
-            if reference is not None and not reference.secret and value:
-                names = value if isinstance(value, list) else [value]
-                yield from ((where, site.directory / one) for one in names)
+    for kind, specs in (("link", site.links), ("uplink", site.uplinks)):
+        for name, spec in specs.items():
+            paths = [path for path, reference in named_files(spec.model) if not reference.secret]
+            yield from ((f"{kind} {name}", site.directory / path) for path in paths)
+    for section in site.feature_sections.values():
+        yield from ((owner, site.directory / path) for owner, path in section.certificates)
 
 
 def _ends(path: Path) -> Iterator[datetime.datetime]:

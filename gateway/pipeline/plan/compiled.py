@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
-from gateway.cluster.storage.plan import storage_files
 from gateway.config.load import ConfigErrors
 from gateway.config.packages import PluginFault
 from gateway.config.site import LinkSpec, Site
@@ -16,7 +16,6 @@ from gateway.config.whole_file import digest_of_file
 from gateway.core.driver import CompiledLink, CompiledServer, LinkDriver
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, TemplatePoints
-from gateway.features.alarms.compiling import alarm_layouts, plan_alarms
 from gateway.pipeline.bridges.route import BridgePlan
 from gateway.pipeline.commands.dispatcher import check_commands
 from gateway.pipeline.commands.judgement import Writable
@@ -29,6 +28,7 @@ from gateway.pipeline.plan.bridges import compile_bridges
 from gateway.pipeline.plan.expressions import Expressions, compile_expressions
 from gateway.pipeline.plan.history_rule import history_streams
 from gateway.pipeline.plan.notes import note_layouts
+from gateway.pipeline.plan.planners import PlanInput, Planners
 from gateway.pipeline.plan.plugins import client_of, server_of
 from gateway.pipeline.plan.presentation import as_now, is_same_to_driver
 from gateway.pipeline.plan.rules import check_rules
@@ -36,13 +36,13 @@ from gateway.pipeline.plan.tallies import tally_blocks
 from gateway.pipeline.plan.uplink_plugins import compile_uplink
 from gateway.pipeline.plan.virtual import compile_virtual
 
-if TYPE_CHECKING:  # a site without alarms does not load their engine
-    from gateway.features.alarms.plan import AlarmPlan
-    from gateway.features.shadows.plan import SyncPlan
+if TYPE_CHECKING:  # a site without windows does not load them
     from gateway.pipeline.plan.windows import Grouped
     from gateway.pipeline.windows.plan import WindowPlan
 
 Plan = TypeVar("Plan")
+
+_log = logging.getLogger("gateway.config")
 
 
 class Link(msgspec.Struct):
@@ -74,15 +74,15 @@ class Compiled(msgspec.Struct):
     shown: tuple[Layout, ...]  # `layouts` with the texts and attributes of today
     history: tuple[Stream, ...]  # what history records by itself
     writables: Mapping[str, Writable]
-    notes: tuple[Layout, ...] = ()  # of servers
+    notes: tuple[Layout, ...] = ()  # of servers, and of the events of features
     tallies: tuple[TallyBlock, ...] = ()
-    alarms: AlarmPlan | None = None
     windows: WindowPlan | None = None
-    sync: SyncPlan | None = None
+    plans: Mapping[str, object] = {}  # by the name of the feature
+    failures: tuple[Problem, ...] = ()  # of features that could not compile, and that `site` leaves out
 
     def plan(self, kind: type[Plan]) -> Plan | None:
         """Return a feature's plan by its type, or None if the site has none."""
-        return next((plan for plan in (self.alarms, self.sync) if isinstance(plan, kind)), None)
+        return next((plan for plan in self.plans.values() if isinstance(plan, kind)), None)
 
     @property
     def layouts(self) -> list[Layout]:
@@ -165,7 +165,7 @@ def compile_site(
     shown = [as_now(layout, site) for layout in layouts]
     problems.extend(check_rules(site, shown))
     problems.extend(check_commands(site, shown))
-    notes = (*note_layouts(site, layouts_known), *alarm_layouts(site.alarm_rules, layouts_known))
+    notes = tuple(note_layouts(site, layouts_known))
     servers: dict[str, CompiledServer] = {}
     for name, spec in site.links.items():
         if spec.is_server:
@@ -173,13 +173,17 @@ def compile_site(
             problems.extend(servers[name].problems)
     uplinks = {name: compile_uplink(site, spec) for name, spec in site.uplinks.items()}
     problems.extend(problem for one in uplinks.values() for problem in one.problems)
-    in_maps: list[str] = []
-    if site.documents is not None and site.documents.maps:
-        from gateway.pipeline.plan.documents import check_document_maps  # for sites that have them
-
-        in_maps = check_document_maps(site)
-    if problems or in_maps:
-        raise ConfigErrors([*site.located(problems), *in_maps])
+    planners = Planners(site)
+    of_features = planners.errors()
+    if problems or of_features:
+        raise ConfigErrors([*site.located(problems), *of_features])
+    parts_of_links = (*links.values(), *servers.values())
+    plans = planners.plans(PlanInput(site=site, layouts=layouts, notes=notes, links=parts_of_links))
+    if planners.failures:
+        for line in site.located(planners.failures):
+            _log.warning("a part of the configuration does not run", extra={"reason": line})
+        site = planners.remaining_site()
+        files = _digests(site)
     return Compiled(
         site=site,
         links=links,
@@ -195,19 +199,10 @@ def compile_site(
         writables=Writables(site, layouts),
         notes=notes,
         tallies=tallies,
-        alarms=plan_alarms(site, layouts, notes, (*links.values(), *servers.values())),
         windows=windows,
-        sync=_shadows(site, layouts),
+        plans=plans,
+        failures=tuple(planners.failures),
     )
-
-
-def _shadows(site: Site, layouts: Iterable[Layout]) -> SyncPlan | None:
-    """Nothing is loaded for sites without shadows."""
-    if not site.shadows:
-        return None
-    from gateway.features.shadows.plan import compile_sync
-
-    return compile_sync(site, layouts)
 
 
 def _grouped_windows(site: Site, known: Iterable[Layout]) -> Sequence[Grouped]:
@@ -252,20 +247,5 @@ def _digests(site: Site) -> tuple[str, ...]:
     links = [file for spec in site.links.values() for file in spec.model.files()]
     devices = sorted({file for spec in site.devices.values() for file in spec.model.files()})
     tokens = [caller.model.token_file for caller in site.callers.values()]
-    services = [*_files_of_documents(site), *storage_files(site), *_files_of_cluster(site)]
+    services = [str(site.directory / file) for item in site.feature_sections.values() for file in item.files]
     return tuple(map(digest_of_file, [*links, *devices, *tokens, *services]))
-
-
-def _files_of_cluster(site: Site) -> list[str]:
-    sections = [section for section in (site.cluster, site.cache) if section is not None]
-    names = [name for section in sections for name in (section.ca, section.cert, section.key_file)]
-    return [str(site.directory / name) for name in names if name is not None]
-
-
-def _files_of_documents(site: Site) -> list[str]:
-    if site.documents is None:
-        return []
-    documents = site.documents
-    maps = [str(file) for one in documents.maps.values() for file in (one.path, *one.shared.files)]
-    sources = [file for end in documents.sources.values() for file in end.model.files()]
-    return [*maps, *sources, *(file for end in documents.destinations.values() for file in end.model.files())]

@@ -8,7 +8,6 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from gateway.config.documents import DocumentMap
-from gateway.config.site import Site
 from gateway.core.errors import ConfigError, Problem
 from gateway.core.patients import AssignedPatients
 from gateway.pipeline.plan.document_kinds import DocumentKinds
@@ -19,20 +18,6 @@ from gateway.pipeline.translate.faults import RuleError
 SYSTEMS: Final = "systems"  # the table that a site fills: names of authorities and code systems → addresses
 SYSTEM_NAMES: Final = "system-names"  # the reverse
 NO_SYSTEMS: Final[Mapping[str, str]] = MappingProxyType({})
-
-
-def check_document_maps(site: Site) -> list[str]:
-    """Faults in maps that routes of documents name, each with its place."""
-    faults: list[str] = []
-    assert site.documents is not None
-    for one in site.documents.maps.values():
-        if one.root is None:  # it was checked before
-            continue
-        try:
-            document_translator(one, gateway=site.documents.gateway, site=site.documents.site)
-        except ConfigError as error:
-            faults += str(error).splitlines()
-    return faults
 
 
 def document_translator(

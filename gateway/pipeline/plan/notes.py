@@ -1,4 +1,4 @@
-"""Where servers' own notes stand in the journal: a layout for each server that has any."""
+"""The journal's layouts for what is no tag: the notes of servers, and the events of features."""
 
 from __future__ import annotations
 
@@ -23,3 +23,5 @@ def note_layouts(site: Site, known: Iterable[Layout]) -> Iterator[Layout]:
         if site.journal.history is not None and isinstance(model, ServerLink) and model.records_events:
             point = event_point(link.name)
             yield before.get((point,)) or Layout(device=point.device, scan="", points=[point])
+    for point in dict.fromkeys(rule.point for rule in site.events):
+        yield before.get((point,)) or Layout(device=point.device, scan="", points=[point])

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Iterable, Iterator
 from typing import Protocol, runtime_checkable
 
 import msgspec
 
 from gateway.config.models import ServerLink
+from gateway.config.networks import is_local
 from gateway.config.site import Site
 from gateway.core.errors import Problem
 
@@ -49,22 +49,5 @@ def open_doors(site: Site) -> Iterator[Problem]:
     for uplink in site.uplinks.values():
         for problem in uplink.model.listeners_problems(is_local):
             yield msgspec.structs.replace(problem, path=(*uplink.path, *problem.path))
-    if site.storage is not None and site.storage.tls == "off":
-        for address in (site.storage.listen, site.storage.http):
-            if address is not None and not is_local(address.host):
-                found = f"the storage platform on {address} without TLS: tokens can be read on the way"
-                yield Problem(("storage", "tls"), found, "auto, or 127.0.0.1 behind a proxy with TLS")
-    cluster = site.cluster
-    if cluster is not None and cluster.ca is None:
-        address = cluster.listen or cluster.members[cluster.member]
-        if not is_local(address.host):
-            found = f"a member on {address} without TLS: anybody may take part, and write"
-            yield Problem(("cluster",), found, "ca, cert and key_file, or a network of the members' own")
-
-
-def is_local(host: str) -> bool:
-    """Whether only this machine is at a host."""
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost" or host.endswith(".localhost")
+    for section in site.feature_sections.values():
+        yield from section.open_doors

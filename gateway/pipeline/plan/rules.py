@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from gateway.config.publish import Publish
-from gateway.config.site import AlarmRule, PublishRule, Site
+from gateway.config.site import PublishRule, Site
+from gateway.config.site_section import EventRule
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.pipeline.flow.uplink import Route
 from gateway.pipeline.plan.presentation import as_now
-from gateway.pipeline.plan.subscriptions import alarm_stream_name, stream_name
+from gateway.pipeline.plan.subscriptions import stream_name
 from gateway.pipeline.translate.faults import RuleError
 from gateway.pipeline.translate.payload import Format, TimeUnit
 from gateway.pipeline.translate.rule import RuleSpec, default_fields, default_time
@@ -68,12 +69,12 @@ class RuleCompiler:
         self,
         site: Site,
         leaving: Mapping[str, tuple[PublishRule, ...]] | None = None,
-        leaving_alarms: Mapping[str, AlarmRule] | None = None,
+        leaving_events: Mapping[str, EventRule] | None = None,
     ) -> None:
         """`leaving`: by stream, for what rules have kept that are gone; the first that can be used counts."""
         self._site = site
         self._rules = {**(leaving or {}), **{stream_name(rule): (rule,) for rule in site.publish}}
-        self._alarms = {**(leaving_alarms or {}), **{alarm_stream_name(one): one for one in site.alarm_rules}}
+        self._events = {**(leaving_events or {}), **{rule.stream: rule for rule in site.events}}
         self._translators: dict[str, Translator] = {}
         self._routes: dict[tuple[str, Layout], tuple[Route, ...]] = {}
 
@@ -87,8 +88,8 @@ class RuleCompiler:
         return found
 
     def _compile(self, stream: str, layout: Layout) -> tuple[Route, ...]:
-        if (alarms := self._alarms.get(stream)) is not None:
-            return (self._alarm_route(alarms),)
+        if (events := self._events.get(stream)) is not None:
+            return (self._event_route(events),)
         rules = self._rules.get(stream, ())
         tries = [(rule, as_now(layout, self._site)) for rule in rules]
         tries += [(rules[-1], layout)] if rules else []  # a topic may name what is not there any more
@@ -100,13 +101,10 @@ class RuleCompiler:
                     raise
         return ()
 
-    def _alarm_route(self, rule: AlarmRule) -> Route:
-        from gateway.features.alarms.events import AlarmMessages  # for sites that have alarms
-
-        names = {"gateway": self._site.name, "site": self._site.site}
+    def _event_route(self, rule: EventRule) -> Route:
         return Route(
             rule=len(self._site.publish) + rule.index,
-            messages=AlarmMessages(rule, names).messages,
+            messages=rule.translator(),
             qos=rule.qos,
             retain=False,
             live_first=False,

@@ -10,6 +10,7 @@ import msgspec
 from gateway.config.calculated import CalculatedTag, TallyTag
 from gateway.config.site import Site, TagSpec
 from gateway.core.point import INNER, Point
+from gateway.pipeline.plan.planners import Planners
 from gateway.pipeline.plan.spreadsheet import Cell
 
 HEADS = (
@@ -42,9 +43,8 @@ def signal_list(site: Site, points: Mapping[str, Point] = MappingProxyType({})) 
                 before.append(said)
             columns.setdefault(server, {}).update(dict.fromkeys(said))
     heads = [f"{server} {word}" for server, words in columns.items() for word in words]
-    topics = {one.point.name: (shadow.topic,) for shadow in site.shadows for one in shadow.points}
-    if topics:
-        heads.append("shadow")
+    of_features = Planners(site).columns()
+    heads += of_features
     rows: list[tuple[Cell, ...]] = []
     for device in site.devices.values():
         if device.name.startswith(INNER):
@@ -56,7 +56,7 @@ def signal_list(site: Site, points: Mapping[str, Point] = MappingProxyType({})) 
             own = (*_of_tag(tag, points.get(tag.point.name, tag.point)), *source)
             servers = shown.get(tag.point.name, {})
             times = max(map(len, servers.values()), default=1)
-            last = topics.get(tag.point.name, ("",)) if topics else ()
+            last = [texts.get(tag.point.name, "") for texts in of_features.values()]
             rows.extend((*own, *_of_servers(servers, columns, time), *last) for time in range(times))
     return SignalList((*HEADS, *heads), tuple(rows))
 

@@ -11,8 +11,8 @@ import msgspec
 from gateway.config.models import EventServerLink
 from gateway.config.notes import noted_of
 from gateway.config.publish import Buffer, Report
-from gateway.config.site import AlarmRule, LinkSpec, PublishRule, Site
-from gateway.core.alarms import EVENTS
+from gateway.config.site import LinkSpec, PublishRule, Site
+from gateway.config.site_section import EventRule
 from gateway.core.point import Layout, Priority
 from gateway.pipeline.flow.outbox import Replay
 from gateway.pipeline.flow.report import ReportOn, ReportPolicy
@@ -37,15 +37,14 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
     buffer: Buffer
     columns: Callable[[Layout], Sequence[int]]  # what of a layout is in it
     rule: PublishRule | None = None  # where it is one
-    alarms: AlarmRule | None = None  # where it is one
+    events: EventRule | None = None  # where it is one
 
 
 def kept_of(site: Site) -> Iterator[Subscription]:
     """Everything of a configuration that is kept until somebody has it."""
     for rule in site.publish:
         yield kept_rule(rule)
-    for one in site.alarm_rules:
-        yield kept_alarms(one)
+    yield from map(_kept_of_feature, site.events)
     for link in site.links.values():
         yield from _kept_events(site, link)
 
@@ -80,21 +79,14 @@ def kept_rule(rule: PublishRule) -> Subscription:
     )
 
 
-def alarm_stream_name(rule: AlarmRule) -> str:
-    """As `stream_name`; no publish rule has a name with a single space."""
-    topic = rule.model.topic.replace(" ", "%20")
-    return f"{rule.uplink} alarms:{topic}"
-
-
-def kept_alarms(rule: AlarmRule) -> Subscription:
-    """Of an entry of `alarms: publish:`."""
+def _kept_of_feature(rule: EventRule) -> Subscription:
     return Subscription(
-        name=alarm_stream_name(rule),
+        name=rule.stream,
         taker=rule.uplink,
         report=Report.model_validate({}),
         buffer=Buffer.model_validate({}),
-        columns=lambda layout: range(len(layout)) if layout.device == EVENTS else (),
-        alarms=rule,
+        columns=lambda layout: range(len(layout)) if layout.device == rule.point.device else (),
+        events=rule,
     )
 
 

@@ -77,25 +77,29 @@ def try_out(
     except ConfigErrors as found:
         return TrialResult(errors=found.errors, warnings=report.warnings)
     effect = None if running is None else _effect(running, compiled)
-    warnings = (*report.warnings, *report.site.located(dead_ends(report.site, compiled.alarms)))
+    warnings = (*report.warnings, *report.site.located(dead_ends(compiled)))
     return TrialResult(warnings=warnings, version=report.site.version, effect=effect)
 
 
 def start_settings(site: Site) -> dict[str, object]:
     """Return the settings that a reload does not apply, by section."""
-    journal, cluster = site.journal, site.cluster
+    journal = site.journal
     history = journal.history and (journal.history.keep_ns, journal.history.max_bytes)
-    address = cluster and (cluster.listen or cluster.members[cluster.member])
     return {
         "journal": (journal.model_copy(update={"history": None}), history),
         "http": site.http,
-        "cluster": cluster and (cluster.model_copy(update={"members": {}}), address),
+        **{
+            key: item.start_settings
+            for key, item in site.feature_sections.items()
+            if item.start_settings is not None
+        },
     }
 
 
 def changed_at_start(running: Mapping[str, object], site: Site) -> tuple[str, ...]:
     """Return the sections for which `site` needs a restart. `running` is from `start_settings`."""
-    return tuple(name for name, settings in start_settings(site).items() if settings != running[name])
+    wanted = start_settings(site)
+    return tuple(name for name in {**wanted, **running} if wanted.get(name) != running.get(name))
 
 
 def _effect(running: RunningSite, new: Compiled) -> Effect:

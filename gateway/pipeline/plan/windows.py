@@ -10,7 +10,8 @@ from gateway.config.site import Site, TagSpec
 from gateway.config.tag import Tag
 from gateway.config.values import duration_text
 from gateway.config.virtual import VirtualTag, is_over_time
-from gateway.config.windows import Call, call_of, condition_name, every_of, tag_in
+from gateway.config.window_keys import Call, call_of, every_of
+from gateway.config.windows import condition_name, tag_in
 from gateway.config.zones import zone_of
 from gateway.core.errors import Problem
 from gateway.core.layout_index import LayoutIndex

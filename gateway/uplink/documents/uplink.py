@@ -7,6 +7,7 @@ import logging
 from collections.abc import Sequence
 from typing import Final
 
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.bounded import Level
 from gateway.core.driver import LinkState
@@ -143,7 +144,7 @@ class CompiledDocuments:
         self._name: Final = spec.name
         self.problems: Final[Sequence[Problem]] = (
             ()
-            if site.documents is not None
+            if site.section(DocumentsSpec) is not None
             else (Problem(("uplinks", spec.name), "no section documents", "documents, with a route from it"),)
         )
 

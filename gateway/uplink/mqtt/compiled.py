@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.api.topics import FeatureTopics
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
 from gateway.pipeline.flow.uplink import CommandMessage, UplinkPorts
@@ -36,15 +37,9 @@ class CompiledMqtt:
     ) -> None:
         assert isinstance(spec.model, Model)
         commands = [(one.model.topic, one.model.qos) for one in site.commands if one.uplink == spec.name]
-        commands += [(one.topic, one.qos) for one in site.alarms.commands if one.uplink == spec.name]
-        commands += [(one.topic_filter, 1) for one in site.shadows if one.uplink == spec.name]
-        if answers := site.analyze.answers_on(spec.name):
-            commands.append((answers, 1))
-        news = None if site.fleet is None else site.fleet.section.notify
-        if news is not None and news.uplink == spec.name:
-            commands.append((news.topic, 1))
+        topics = FeatureTopics(site).fingerprint(spec.name)
         digest = "" if access is None else access.digest
-        self.made_from: Final = (spec, site.name, site.site, digest, tuple(commands))
+        self.made_from: Final = (spec, site.name, site.site, digest, tuple(commands), topics)
         self.problems: Final = problems
         self._name: Final = spec.name
         self._model: Final = spec.model

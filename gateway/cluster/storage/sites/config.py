@@ -9,9 +9,13 @@ from typing import Annotated, Final, Literal, TypeAlias
 import msgspec
 from pydantic import Field
 
+from gateway.cluster.storage.config import StorageSection
 from gateway.config.model import Model, Name
+from gateway.config.reading import Reading
 from gateway.config.scalars import choice
+from gateway.config.tree import plain
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text, duration_text
+from gateway.core.alarms import ConnectedSites
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import PathPart, Problem
 
@@ -385,8 +389,39 @@ def _overlap(earlier: str, later: str) -> bool:
     return first.startswith(prefix) or (earlier.endswith("*") and prefix.startswith(first))
 
 
-class SitesSpec(msgspec.Struct, frozen=True):
+class SitesSpec(ConnectedSites, frozen=True):
     """The section, and what the user wrote of it as JSON: for the process that needs it."""
 
     section: SitesSection
     said: str
+
+
+def read_sites(reading: Reading) -> SitesSpec | None:
+    """Return the section, checked from the point of view of this gateway's site."""
+    section, gateway, storage = (
+        reading.model(SitesSection),
+        reading.host.gateway,
+        reading.section(StorageSection),
+    )
+    if not reading.is_written("storage"):
+        reading.error((), "sites without storage", "`storage`, whose keys other sites have too")
+    if section is None or gateway is None:
+        return None
+    if gateway.site is None:
+        reading.error((), "sites at one without a name", "gateway: {site: NAME}")
+        return None
+    for problem in section.problems_at(gateway.site):
+        reading.error(problem.path, problem.found, problem.expected)
+    for problem in section.hidden_rules():
+        reading.warning(problem.path, problem.found, problem.expected)
+    for index, rule in enumerate(section.rules):  # commands ask the gateways' own store who leads
+        if rule.commands and gateway.site in rule.at and storage is not None and storage.engine != "embedded":
+            found = f"`commands` at a site whose keys lie in {storage.engine}"
+            reading.error(("rules", index, "commands"), found, "engine: embedded")
+    spare = [rule.match for rule in section.rules if rule.is_spare_at(gateway.site)]
+    if spare and reading.is_written("cache"):
+        found = f"a cache at a site that may give up its copy of {spare[0]}"
+        expected = f"{gateway.site} in `always_at`, or no cache"
+        reading.faults.add((reading.host.root.places["cache"], found, expected))
+    written = msgspec.json.encode(plain(reading.node)).decode()
+    return SitesSpec(reading.with_files(section, reading.node), written, other_sites=tuple(section.others))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, Final, Literal
 from urllib.parse import urlsplit
 
@@ -11,14 +11,13 @@ import msgspec
 from pydantic import Field
 
 from gateway.config.alarms import Priority
-from gateway.config.faults import Collector
 from gateway.config.links import with_files
 from gateway.config.model import Model, Name
 from gateway.config.publish import Patterns
+from gateway.config.reading import Reading
 from gateway.config.secret_marks import Secret, SecretEntries
 from gateway.config.slow_lines import DayHours
 from gateway.config.tree import Mapping as MappingNode
-from gateway.config.tree import Node
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text
 from gateway.config.webhook_template import template_problems
 from gateway.core.errors import Problem
@@ -198,14 +197,10 @@ class NotifySpec(msgspec.Struct, frozen=True, kw_only=True):
     to: Mapping[str, Recipient]
 
 
-def notify_spec(
-    section: NotifySection,
-    node: Node | None,
-    faults: Collector,
-    topic_of: Callable[[MessageTopic, str, Node], str],
-) -> NotifySpec | None:
-    """None for a site where nobody is told. `topic_of(mqtt, recipient, node)`: as it is on the wire."""
-    if not section.to or not isinstance(node, MappingNode):
+def read_notify(reading: Reading) -> NotifySpec | None:
+    """Return the section with absolute paths and with topics as they are sent, if it has recipients."""
+    section, node, faults = reading.model(NotifySection), reading.node, reading.faults
+    if section is None or not section.to or not isinstance(node, MappingNode):
         return None
     server, recipients = section.server, dict(section.to)
     if server is not None:
@@ -215,8 +210,11 @@ def notify_spec(
     for name, recipient in recipients.items():
         written = listed.items[name]
         if recipient.mqtt is not None and isinstance(written, MappingNode):
-            topic = topic_of(recipient.mqtt, name, written.items["mqtt"])
-            mqtt = recipient.mqtt.model_copy(update={"topic": topic})
+            mqtt = recipient.mqtt
+            topic = reading.own_topic(
+                mqtt.uplink, mqtt.topic, written.items["mqtt"], purpose="messages", owner=name
+            )
+            mqtt = mqtt.model_copy(update={"topic": topic})
             recipient = recipient.model_copy(update={"mqtt": mqtt})
         recipients[name] = with_files(recipient, written, listed.places[name], faults)
     return NotifySpec(server=server, console=section.console.rstrip("/"), to=recipients)

@@ -12,7 +12,8 @@ from gateway.config.site import Site
 from gateway.config.tag import has_alarm
 from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, uplink_source
 from gateway.core.errors import Problem
-from gateway.features.alarms.notifications.config import Recipient
+from gateway.features.alarms.config import alarms_of
+from gateway.features.alarms.notifications.config import NotifySpec, Recipient
 from gateway.pipeline.translate.match import Match
 
 _NAMES_SHOWN: Final = 3
@@ -52,8 +53,9 @@ class _Alarm(NamedTuple):
 
 def coverage_of(site: Site, fault_sources: Iterable[str]) -> Coverage:
     """Compute the coverage of a site with a `notify` section. `fault_sources`: as in `FaultSources`."""
-    assert site.notify is not None
-    filters = {name: AlarmFilter(recipient) for name, recipient in site.notify.to.items()}
+    notify = site.section(NotifySpec)
+    assert notify is not None
+    filters = {name: AlarmFilter(recipient) for name, recipient in notify.to.items()}
     alarms = list(_configured_alarms(site))
     accepted = {
         name: [alarm for alarm in alarms if own.accepts(alarm.source, alarm.priority)]
@@ -69,7 +71,7 @@ def coverage_of(site: Site, fault_sources: Iterable[str]) -> Coverage:
     }
     # Of the system alarms, only this one means that data has stopped and is below the default `priority`.
     uplinks = [_Alarm(uplink_source(name), "line down", AlarmPriority.MEDIUM) for name in site.uplinks]
-    if site.alarms.own:
+    if alarms_of(site).section.own:
         missed += [
             uplink
             for uplink in uplinks

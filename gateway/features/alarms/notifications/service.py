@@ -6,12 +6,14 @@ import asyncio
 import datetime
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from gateway.aio.threads import Worker
+from gateway.api.ports import Ports, UplinkMessages
 from gateway.config.site import Site
 from gateway.config.values import duration_text
 from gateway.config.zones import zone_of
@@ -24,7 +26,7 @@ from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import Launch
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile
-from gateway.features.alarms.api import RecipientStatus
+from gateway.features.alarms.notifications.config import NotifySpec
 from gateway.features.alarms.notifications.coverage import Coverage, coverage_of
 from gateway.features.alarms.notifications.delivery import Courier, Message
 from gateway.features.alarms.notifications.ledger import Ledger, Now, SavedLedger
@@ -33,6 +35,8 @@ from gateway.features.alarms.notifications.recipient import RecipientState
 from gateway.features.alarms.notifications.text import Sender
 from gateway.features.alarms.notifications.uplink_message import Publish
 from gateway.features.alarms.notifications.warnings import notify_warnings, warning_text
+from gateway.features.alarms.payloads import RecipientStatus
+from gateway.pipeline.plan.compiled import Compiled
 
 _log = logging.getLogger("gateway.notify")
 
@@ -95,7 +99,7 @@ class Notifications(Service[Site]):
         self._worker.close()
 
     async def _configure(self, site: Site, saved: Mapping[str, SavedLedger]) -> None:
-        spec, alarms = site.notify, self._alarms()
+        spec, alarms = site.section(NotifySpec), self._alarms()
         if spec is None or alarms is None:
             raise GatewayError("this site has no alarms to notify of")
         sources = alarms.fault_sources() if isinstance(alarms, FaultSources) else ()
@@ -286,3 +290,20 @@ class Notifications(Service[Site]):
         """Warn of recipients that cannot be reached, and of a failure to save."""
         texts = (*(one.failure_text for one in self._recipients.values()), self._save_fault)
         return ServiceHealth(warnings=tuple(filter(None, texts)))
+
+
+def create(ports: Ports) -> Notifications:
+    """Create the service `notify`."""
+    return Notifications(
+        alarms=partial(ports.service, Alarms),
+        clock=ports.clock,
+        filesystem=ports.filesystem,
+        state=ports.state,
+        launch=ports.supervisor.launch,
+        publish=partial(ports.host(UplinkMessages).publish, is_urgent=True),
+    )
+
+
+def settings(compiled: Compiled) -> Site:
+    """Return the whole site, because messages describe its devices and tags."""
+    return compiled.site

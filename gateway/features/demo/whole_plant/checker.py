@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.point import Value
@@ -68,7 +69,7 @@ class Checker:
         self._last_numbers: Mapping[int, int] = {}
         self._due_items: set[tuple[str, str]] = set()
         self._alarm_sequence = 0
-        self._routes: Final = () if site.documents is None else site.documents.routes
+        self._routes: Final = () if (documents := site.section(DocumentsSpec)) is None else documents.routes
         self._awaited: Final[dict[tuple[str, str], str]] = {}  # destination, item → content
         self._arrived: Final[dict[tuple[str, str], str]] = {}
 

@@ -6,6 +6,7 @@ from importlib.util import find_spec
 
 from drivers.kinds import DRIVER_LIBRARIES
 from gateway.client.simulate.site import SiteSimulator
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.installing import how_to_install
 from gateway.config.site import Site
 from gateway.core.errors import GatewayError
@@ -23,9 +24,9 @@ def require_extras() -> None:
 def simulators_of(site: Site) -> dict[str, SiteSimulator]:
     """By the kind of driver. Raises `GatewayError` for one that has none."""
     kinds = [link.driver for link in site.links.values() if not link.is_server]
-    if site.documents is not None:
-        kinds += [end.driver for end in site.documents.sources.values()]
-        kinds += [end.driver for end in site.documents.destinations.values()]
+    if (documents := site.section(DocumentsSpec)) is not None:
+        kinds += [end.driver for end in documents.sources.values()]
+        kinds += [end.driver for end in documents.destinations.values()]
     found = {}
     for kind in kinds:
         simulator = part_of(kind, lambda driver: driver.site_simulator())

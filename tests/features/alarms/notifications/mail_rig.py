@@ -6,9 +6,9 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
-from gateway.features.alarms.api import AlarmView
-from gateway.features.alarms.config import MailServer
+from gateway.features.alarms.notifications.config import MailServer
 from gateway.features.alarms.notifications.outbox import Piece
+from gateway.features.alarms.payloads import AlarmView
 from gateway.features.demo.ports import free_port
 from tests.patience import patience
 from tests.peers import LOOPBACK, require

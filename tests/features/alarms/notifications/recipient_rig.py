@@ -9,7 +9,7 @@ import msgspec
 from gateway.core.alarms import AlarmAction, AlarmPriority, AlarmState
 from gateway.features.alarms.actions import Request, changes, objection
 from gateway.features.alarms.alarm import AlarmSpec, ClockReading, Reading
-from gateway.features.alarms.config import Recipient
+from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.ledger import Now, SavedLedger
 from gateway.features.alarms.notifications.mail import Rejection
 from gateway.features.alarms.notifications.outbox import Piece

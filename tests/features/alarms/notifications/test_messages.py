@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from gateway.features.alarms.config import MailServer
+from gateway.features.alarms.notifications.config import MailServer
 from gateway.features.alarms.notifications.mail import NotSent, send_mail
 from gateway.features.alarms.notifications.text import Sender, body, subject
 from gateway.features.alarms.notifications.webhook import post

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from gateway.config.load import check, load
-from gateway.features.alarms.config import Recipient
+from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.delivery import TEXT_BYTES_MAX, Courier, Message
 from gateway.features.alarms.notifications.outbox import Outbox, Piece
 from gateway.features.alarms.notifications.text import Sender

@@ -1,0 +1,99 @@
+"""Reads the sections of features, and leaves out what needs a feature that cannot be used."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+
+from gateway.config.faults import Collector, locate
+from gateway.config.feature_sections import (
+    DeclaredSection,
+    declared_sections,
+    failure_of,
+    is_shipped,
+    left_out_words,
+)
+from gateway.config.features import features
+from gateway.config.model import Model
+from gateway.config.packages import PluginFault, loaded
+from gateway.config.reading import HostSections, Reading
+from gateway.config.site import CommandRule, DeviceSpec, Path_
+from gateway.config.site_section import SiteSection
+from gateway.config.tree import Mapping as MappingNode
+from gateway.config.tree import place_of
+from gateway.core.figures import counted
+from gateway.shipped_features import TAG_KEYS
+
+_log = logging.getLogger("gateway.config")
+
+
+def read_sections(host: HostSections) -> tuple[dict[str, SiteSection], dict[str, str]]:
+    """Return the sections that were read, and the reason for each that is left out, by key."""
+    written = host.root.items
+    sections: dict[str, SiteSection] = {}
+    left_out = {key: reason for key, reason in features().unusable_sections.items() if key in written}
+    for key, section in declared_sections().items():
+        if key in written:
+            try:
+                sections[key] = _read(section, Reading(key, host, sections))
+            except PluginFault as error:
+                left_out[key] = str(error)
+    for key, reason in left_out.items():
+        host.faults.leave_out((host.root.places[key], *left_out_words(key, reason)))
+    return sections, left_out
+
+
+def _read(section: DeclaredSection, reading: Reading) -> SiteSection:
+    feature, reference = section.feature, section.declared.read
+    read: Callable[[Reading], object]
+    if reference:
+        read = loaded(f"feature {feature.name}", lambda: feature.load(reference))
+    else:
+        read = partial(_read_model, section.model())
+    try:
+        reading.result.spec = read(reading)
+    except Exception as error:
+        if is_shipped(feature):
+            raise
+        _log.debug("a feature cannot read its section", extra={"feature": feature.name}, exc_info=True)
+        raise PluginFault(failure_of(feature, error)) from error
+    return reading.result
+
+
+def _read_model(model: type[Model], reading: Reading) -> Model | None:
+    section = reading.model(model)
+    return None if section is None else reading.with_files(section, reading.node)
+
+
+def commands_with_leader(
+    host: HostSections, sections: Mapping[str, SiteSection], left_out: Mapping[str, str]
+) -> tuple[CommandRule, ...]:
+    """Return the rules of `commands` that can run: `when: leading` needs a section that elects a leader."""
+    if any(section.elects_leader for section in sections.values()):
+        return host.commands
+    for rule in host.commands:
+        if rule.model.when == "leading":
+            where = locate(host.root, (*rule.path, "when"), host.root.place), "leading without a cluster"
+            if left_out:  # the leader may be that of a section that is left out
+                host.faults.leave_out((*where, "the section cluster, or always: this rule is left out"))
+            else:
+                host.faults.add((*where, "the section cluster, or always"))
+    return tuple(rule for rule in host.commands if rule.model.when != "leading")
+
+
+def leave_out_tag_keys(devices: Mapping[str, DeviceSpec], root: MappingNode, faults: Collector) -> None:
+    """Report keys of tags and devices whose feature cannot be used. `root` has the merged devices."""
+    for key, feature in TAG_KEYS.items():
+        reason = features().unusable.get(feature)
+        if reason is not None and (paths := list(_paths_with(key, devices))):
+            found = f"'{key}' in {counted(len(paths), 'place')}, which cannot be used: {reason}"
+            expected = f"a feature that works: every '{key}' of a tag or device is left out"
+            faults.leave_out((place_of(root, (*paths[0], key)), found, expected))
+
+
+def _paths_with(key: str, devices: Mapping[str, DeviceSpec]) -> Iterator[Path_]:
+    for device in devices.values():
+        if getattr(device.model, key) is not None:
+            yield device.path
+        yield from (tag.path for tag in device.tags.values() if getattr(tag.model, key) is not None)

@@ -1,0 +1,184 @@
+"""The topics of all sections: each is valid, and has one meaning at its broker."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Final, NamedTuple
+
+from gateway.config.faults import Collector, locate
+from gateway.config.scalars import choice, clip, did_you_mean, one_of, shown
+from gateway.config.site import UplinkSpec
+from gateway.config.tree import FilePosition, Node
+
+CLOUD_TOPICS: Final = ("$aws/", "$iothub/")
+"""What devices may publish to though it begins with $: of AWS IoT Core and Azure IoT Hub."""
+_PIECE: Final = re.compile(r"\{([^{}]*)\}|([{}])")
+_PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
+_NOT_IN_TOPICS: Final = re.compile(r"[+#/\0]")
+
+
+class Use(NamedTuple):
+    """One use of a topic: the position of the topic, its purpose, and the point or device that has it."""
+
+    place: FilePosition
+    purpose: str  # such as "publish", "commands", "reply" or "status"
+    owner: str
+
+
+class Topics:
+    """Checks topics against the uplinks, and against the topics that are already in use."""
+
+    def __init__(
+        self,
+        *,
+        names: Mapping[str, str],
+        uplinks: Mapping[str, UplinkSpec],
+        uplink_names: Collection[str],
+        placeholders: Collection[str],
+        faults: Collector,
+    ) -> None:
+        self.names: Final = names
+        """The values of {gateway} and, if there is one, {site}."""
+        self.uplinks: Final = uplinks
+        """The uplinks without errors."""
+        self.uplink_names: Final = uplink_names
+        """The names of all uplinks."""
+        self._placeholders: Final = placeholders
+        self._faults: Final = faults
+        self._topics: Final[dict[tuple[str, str], Use]] = {}  # by broker and topic
+        self._brokers: Final[dict[str, str]] = {}  # by uplink
+        self._clashes: Final[set[tuple[FilePosition, FilePosition]]] = set()
+        self._limited: Final[set[FilePosition]] = set()  # topics that their broker rejects
+        self._subscribed: Final[dict[str, set[str]]] = {}  # by uplink, as written
+
+    def uplink(self, name: str, node: Node) -> UplinkSpec | None:
+        """Return the uplink that the key `uplink` of a node names, if it is usable. Report an unknown one."""
+        if name not in self.uplink_names:
+            place = locate(node, ("uplink",), node.place)
+            self._faults.add((place, f"no uplink '{clip(name)}'", choice(name, self.uplink_names)))
+        return self.uplinks.get(name)
+
+    def of_gateway(self, text: str) -> str:
+        """Fill in {gateway} and {site}."""
+        return topic_of(text, {"site": "", **self.names})
+
+    def reserve(self, name: str, text: str, node: Node, *, purpose: str, owner: str) -> str:
+        """Check and claim the keys `uplink` and `topic` of a node. Return the topic as sent, or ""."""
+        place, uplink = locate(node, ("topic",), node.place), self.uplink(name, node)
+        if uplink is not None and not uplink.model.takes_documents:
+            found = f"an uplink of kind {uplink.kind}, which takes no {purpose}"
+            self._faults.add(
+                (locate(node, ("uplink",), node.place), found, "one that has topics, such as mqtt")
+            )
+        if not self.check(text, place, known=("site", "gateway")) or uplink is None:
+            return ""
+        topic = self.of_gateway(text)
+        self.claim(uplink, topic, Use(place, purpose, owner))
+        return topic
+
+    def claim_status(self, uplink: UplinkSpec) -> None:
+        """Check and claim an uplink's own topics."""
+        for key, text in uplink.model.topics():
+            place = self._faults.place_of((*uplink.path, key))
+            if self.check_fixed(text, place):
+                topic = _PIECE.sub(lambda piece: self.names.get(piece[1], ""), text)
+                self.claim(uplink, topic, Use(place, "status", uplink.name))
+
+    def count_subscription(self, uplink: UplinkSpec, text: str, place: FilePosition) -> None:
+        """Count a topic as written, and report the first that exceeds the broker's subscriptions."""
+        topics = self._subscribed.setdefault(uplink.name, set())
+        if text in topics:
+            return
+        topics.add(text)
+        if uplink.model.subscriptions_max == len(topics) - 1:
+            report = self._faults.add if uplink.model.are_limits_sure else self._faults.warn
+            expected = f"at most {uplink.model.subscriptions_max} for the broker of '{uplink.name}'"
+            report((place, f"{len(topics)} rules that subscribe", expected))
+
+    def check(self, text: str, place: FilePosition, known: Collection[str] = ()) -> bool:
+        """Return whether a topic is valid. `known`: its placeholders. Default: those of publish rules."""
+        known = known or self._placeholders
+        is_sound = True
+        for piece in _PIECE.finditer(text):
+            name = piece[1]
+            if piece[2]:
+                self._faults.add((place, f"'{piece[2]}' alone in {shown(text)}", "{name}"))
+            elif name in {"site", "gateway"} and name not in self.names:
+                self._faults.add(
+                    (place, f"{{{name}}} in {shown(text)}", f"gateway: {{{name}: …}} in the main file")
+                )
+            elif name not in known:
+                listed = one_of([f"{{{word}}}" for word in known])
+                hint = did_you_mean(name, known)
+                self._faults.add((place, f"unknown placeholder {{{clip(name)}}}", f"{listed}{hint}"))
+            else:
+                continue
+            is_sound = False
+        if fault := _fault_of_topic(_PIECE.sub("x", text)):
+            self._faults.add((place, f"{fault} in {shown(text)}", "a topic to publish to"))
+            is_sound = False
+        return is_sound
+
+    def check_fixed(self, text: str, place: FilePosition) -> bool:
+        """Return whether a topic is valid and has no placeholder but {gateway} and {site}."""
+        for piece in _PIECE.finditer(text):
+            if piece[1] not in self.names:
+                listed = one_of([f"{{{name}}}" for name in self.names])
+                self._faults.add((place, f"'{clip(piece[0])}' in {shown(text)}", f"only {listed}"))
+                return False
+        if fault := _fault_of_topic(_PIECE.sub("x", text)):
+            self._faults.add((place, f"{fault} in {shown(text)}", "a topic to publish to"))
+            return False
+        return True
+
+    def claim(self, uplink: UplinkSpec, topic: str, use: Use) -> None:
+        """Record a use of a topic. If it has another use at that broker, report one example per pair."""
+        problem = None if use.place in self._limited else uplink.model.topic_problem(topic, use.purpose)
+        if problem is not None:
+            self._limited.add(use.place)
+            say = self._faults.add if uplink.model.are_limits_sure else self._faults.warn
+            say((use.place, *problem))
+        if uplink.name not in self._brokers:
+            self._brokers[uplink.name] = uplink.model.broker() or uplink.name
+        first = self._topics.setdefault((self._brokers[uplink.name], topic), use)
+        if first == use or (first.place, use.place) in self._clashes:
+            return
+        self._clashes.add((first.place, use.place))
+        found = f"the topic '{clip(topic)}' for {use.owner} ({use.purpose})"
+        if first.place == use.place:
+            is_of_tag = "/" in use.owner or " of " in use.owner
+            part = "{device} and {tag}" if is_of_tag else "{device}"
+            is_other = use.owner.partition("/")[0] != first.owner.partition("/")[0]
+            or_field = ", or a field from device" if use.purpose == "publish" and is_other else ""
+            expected = f"{part} in it{or_field}: it is the topic of {first.owner} too"
+        elif {first.purpose, use.purpose} == {"publish", "commands"}:
+            expected = f"another one: what is published to {first.owner} would come back as a command"
+        else:
+            expected = f"another one: it is the topic of {first.owner} ({first.purpose})"
+        if first.place != use.place:
+            expected += f" (first: {first.place})"
+        self._faults.add((use.place, found, expected))
+
+
+def topic_of(text: str, names: Mapping[str, str]) -> str:
+    """A topic with its placeholders filled in; a level whose placeholder is empty is left out."""
+    levels = [
+        _PLACEHOLDER.sub(lambda found: _NOT_IN_TOPICS.sub("_", names[found[1]]), level)
+        for level in text.split("/")
+        if not ((found := _PLACEHOLDER.fullmatch(level)) and not names[found[1]])
+    ]
+    return "/".join(levels)
+
+
+def _fault_of_topic(text: str) -> str:
+    if "" in text.split("/")[1:-1] or text in {"", "/"}:  # a first and a last one are common
+        return "an empty level"
+    for character in "+#":
+        if character in text:
+            return f"the wildcard {character}"
+    if text.startswith("$") and not text.startswith(CLOUD_TOPICS):
+        return "$ at the beginning"
+    if not text.isprintable():
+        return "a control character"
+    return ""

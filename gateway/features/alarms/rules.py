@@ -1,0 +1,114 @@
+"""Reads the section `alarms`: checks its rules against the site's tags, uplinks and topics."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+import msgspec
+
+from gateway.config.faults import locate
+from gateway.config.reading import Reading
+from gateway.config.site import UplinkSpec
+from gateway.config.site_section import EventRule
+from gateway.config.topics import Use, topic_of
+from gateway.config.tree import FilePosition, Node, walk
+from gateway.core.alarms import EVENTS
+from gateway.core.point import Point, Priority, ValueType
+from gateway.features.alarms.config import AlarmCommands, AlarmPublish, AlarmRule, AlarmsSection, AlarmsSpec
+
+PLACEHOLDERS: Final = ("site", "gateway", "device", "tag", "condition", "priority")
+"""The names that a topic for alarms can contain."""
+_CHANGES: Final = Point(device=EVENTS, tag="changes", type=ValueType.STRING, priority=Priority.ALARM)
+
+
+class _Translator(msgspec.Struct, frozen=True):
+    """Implements `EventRule.translator`. Unlike a closure, it compares equal after a reload."""
+
+    rule: AlarmRule
+    gateway: str
+    site: str
+
+    def __call__(self) -> Callable[..., list[tuple[bytes, bytes]]]:
+        from gateway.features.alarms.events import AlarmMessages  # only a running gateway needs it
+
+        return AlarmMessages(self.rule, {"gateway": self.gateway, "site": self.site}).messages
+
+
+def read_alarms(reading: Reading) -> AlarmsSpec | None:
+    """Return the section with its valid `publish` rules."""
+    section = reading.model(AlarmsSection)
+    if section is None:
+        return None
+    rules = tuple(_publish_rules(reading, section))
+    for index, model in enumerate(section.commands):
+        _check_commands(reading, model, list(walk(reading.node, ("commands", index)))[-1])
+        reading.result.uplinks.add(model.uplink)
+    names = reading.host.topics.names
+    for rule in rules:
+        reading.result.uplinks.add(rule.uplink)
+        translator = _Translator(rule, names["gateway"], names.get("site", ""))
+        reading.result.events.append(
+            EventRule(
+                index=rule.index,
+                stream=_stream_name(rule),
+                uplink=rule.uplink,
+                qos=rule.qos,
+                point=_CHANGES,
+                translator=translator,
+            )
+        )
+    return AlarmsSpec(section=section, rules=rules)
+
+
+def _stream_name(rule: AlarmRule) -> str:
+    """Return the rule's name in the journal. It has a single space, unlike that of any publish rule."""
+    return f"{rule.uplink} alarms:{rule.model.topic.replace(' ', '%20')}"
+
+
+def _publish_rules(reading: Reading, section: AlarmsSection) -> Iterator[AlarmRule]:
+    topics = reading.host.topics
+    for index, model in enumerate(section.publish):
+        node = list(walk(reading.node, ("publish", index)))[-1]
+        place = locate(node, ("topic",), node.place)
+        is_sound = reading.host.selection.check(node, model.match)
+        is_sound &= topics.check(model.topic, place, known=PLACEHOLDERS)
+        uplink = _uplink_with_topics(reading, node, model.uplink)
+        if uplink is not None and is_sound:
+            _claim_topics(reading, uplink, model, place)
+            qos = model.qos if model.qos is not None else getattr(uplink.model, "qos", 1)
+            yield AlarmRule(index=index, uplink=model.uplink, model=model, qos=qos)
+
+
+def _check_commands(reading: Reading, model: AlarmCommands, node: Node) -> None:
+    topics = reading.host.topics
+    uplink = _uplink_with_topics(reading, node, model.uplink)
+    for key, purpose, text in (("topic", "commands", model.topic), ("reply", "reply", model.reply)):
+        place = locate(node, (key,), node.place)
+        if text and topics.check_fixed(text, place) and uplink is not None:
+            topics.claim(uplink, topic_of(text, topics.names), Use(place, purpose, "alarms"))
+            if key == "topic":
+                topics.count_subscription(uplink, text, place)
+
+
+def _uplink_with_topics(reading: Reading, node: Node, name: str) -> UplinkSpec | None:
+    """Return the uplink that a rule names, or None if the rule cannot use it."""
+    uplink = reading.host.topics.uplink(name, node)
+    if uplink is not None and uplink.model.rule_keys("publish") is not None:
+        found = f"an uplink of kind {uplink.kind}, whose protocol has no alarms"
+        reading.faults.add(
+            (locate(node, ("uplink",), node.place), found, "one that has topics, such as mqtt")
+        )
+        return None
+    return uplink
+
+
+def _claim_topics(reading: Reading, uplink: UplinkSpec, model: AlarmPublish, place: FilePosition) -> None:
+    """Claim a rule's topics. Alarms may share one, because each message names its alarm."""
+    topics, use = reading.host.topics, Use(place, "alarms", "alarms")
+    for device, tags in reading.host.selection.matching(model.match):
+        for tag in tags:
+            alarm = device.tags[tag].model.alarm
+            for condition, priority in () if alarm is None else alarm.conditions():
+                names = {"device": device.name, "tag": tag, "condition": condition, "priority": priority}
+                topics.claim(uplink, topic_of(model.topic, {**topics.names, **names}), use)

@@ -1,0 +1,125 @@
+"""The part that a feature has in compiling a site: `Feature.compile` refers to a `Planner`."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any, Final
+
+import msgspec
+
+from gateway.config.feature_sections import failure_of, is_shipped, left_out_words
+from gateway.config.features import InstalledFeature, features
+from gateway.config.packages import PluginFault, loaded
+from gateway.config.site import Site
+from gateway.core.errors import Problem
+from gateway.core.point import Layout
+
+_log = logging.getLogger("gateway.config")
+
+
+class PlanInput(msgspec.Struct, frozen=True, kw_only=True):
+    """What the host has compiled of a site without errors."""
+
+    site: Site
+    layouts: Sequence[Layout]  # of all tags
+    notes: Sequence[Layout]  # of servers' notes, and of `Site.events`
+    links: Sequence[object]  # the compiled links and servers
+
+
+class Planner(msgspec.Struct, frozen=True, kw_only=True):
+    """A feature's functions for compiling. Each is optional, and none does I/O.
+
+    `errors` returns lines such as those of `Site.located`; any line refuses the configuration.
+    `plan` runs if there are no errors, and returns what `Compiled.plan` finds by type, or None.
+    `warnings` receives the site and that plan, for `gateway check` and the console.
+    `columns` returns columns for the signal list: by heading, the text for each point's name.
+    """
+
+    errors: Callable[[Site], Iterable[str]] | None = None
+    plan: Callable[[PlanInput], object] | None = None
+    warnings: Callable[[Site, Any], Iterable[Problem]] | None = None
+    columns: Callable[[Site], Mapping[str, Mapping[str, str]]] | None = None
+
+
+class Planners:
+    """The planners that a site needs. One that fails is dropped, with an entry in `failures`."""
+
+    def __init__(self, site: Site) -> None:
+        self._site: Final = site
+        self._planners: Final[dict[str, tuple[InstalledFeature, Planner]]] = {}
+        self._failed_keys: Final[set[str]] = set()
+        self.failures: Final[list[Problem]] = []
+        for feature in features().usable:
+            declared = feature.declared
+            if declared.compile and (declared.compile_always or site.sections & declared.sections.keys()):
+                try:
+                    self._planners[feature.name] = feature, _planner_of(feature)
+                except PluginFault as error:
+                    self._drop(feature, str(error))
+
+    def errors(self) -> list[str]:
+        """Return the errors that the features find."""
+        lines: list[str] = []
+        for feature, planner in list(self._planners.values()):
+            with self._guarded(feature):
+                lines += planner.errors(self._site) if planner.errors else ()
+        return lines
+
+    def plans(self, compiled: PlanInput) -> dict[str, object]:
+        """Return the plans, by the name of the feature."""
+        plans: dict[str, object] = {}
+        for feature, planner in list(self._planners.values()):
+            with self._guarded(feature):
+                if planner.plan and (plan := planner.plan(compiled)) is not None:
+                    plans[feature.name] = plan
+        return plans
+
+    def warnings(self, plans: Mapping[str, object]) -> list[Problem]:
+        """Return the features' warnings."""
+        problems: list[Problem] = []
+        for feature, planner in list(self._planners.values()):
+            with self._guarded(feature):
+                problems += planner.warnings(self._site, plans.get(feature.name)) if planner.warnings else ()
+        return problems
+
+    def columns(self) -> dict[str, Mapping[str, str]]:
+        """Return the features' columns for the signal list."""
+        columns: dict[str, Mapping[str, str]] = {}
+        for feature, planner in list(self._planners.values()):
+            with self._guarded(feature):
+                columns |= planner.columns(self._site) if planner.columns else {}
+        return columns
+
+    def remaining_site(self) -> Site:
+        """Return the site without the sections of the features that failed."""
+        if not self.failures:
+            return self._site
+        return self._site.leaving_out(self._failed_keys, self._site.located(self.failures))
+
+    @contextmanager
+    def _guarded(self, feature: InstalledFeature) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            if is_shipped(feature):
+                raise
+            _log.debug("a feature cannot compile", extra={"feature": feature.name}, exc_info=True)
+            del self._planners[feature.name]
+            self._drop(feature, failure_of(feature, error))
+
+    def _drop(self, feature: InstalledFeature, reason: str) -> None:
+        keys = [key for key in feature.declared.sections if key in self._site.sections]
+        self._failed_keys.update(keys)
+        self.failures.extend(Problem((key,), *left_out_words(key, reason)) for key in keys)
+        if not keys:
+            self.failures.append(Problem((), f"that {reason}", "a feature that works: its plan is left out"))
+
+
+def _planner_of(feature: InstalledFeature) -> Planner:
+    where = f"feature {feature.name}"
+    planner = loaded(where, lambda: feature.load(feature.declared.compile))
+    if not isinstance(planner, Planner):
+        raise PluginFault(f"{where} has {type(planner).__name__} as its planner, expected a Planner")
+    return planner
