@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.api.management.attempts import network_of
+from gateway.core.clock import NS_PER_S
+from gateway.core.token_bucket import TokenBucket
 
 PER_S: Final = 200.0
 AT_ONCE: Final = 2000.0  # after a while without any
@@ -15,14 +17,16 @@ class RequestRate:
     """Time is an argument: running time, in s."""
 
     def __init__(self) -> None:
-        self._left: Final[dict[str, tuple[float, float]]] = {}  # requests, and when that was
+        self._buckets: Final[dict[str, TokenBucket]] = {}  # least recently used first
 
     def takes(self, peer: str, now_s: float) -> bool:
         """Whether one more is answered."""
         address = network_of(peer)
-        left, at_s = self._left.pop(address, (AT_ONCE, now_s))
-        left = min(AT_ONCE, left + (now_s - at_s) * PER_S)
-        if len(self._left) >= ADDRESSES_MAX:
-            del self._left[next(iter(self._left))]
-        self._left[address] = left - 1 if left >= 1 else left, now_s
-        return left >= 1
+        bucket = self._buckets.pop(address, None) or TokenBucket(per_s=PER_S, capacity=AT_ONCE)
+        if len(self._buckets) >= ADDRESSES_MAX:
+            del self._buckets[next(iter(self._buckets))]
+        self._buckets[address] = bucket
+        if bucket.refill(round(now_s * NS_PER_S)) < 1:
+            return False
+        bucket.spend(1)
+        return True

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.core.clock import NS_PER_S
+from gateway.core.token_bucket import TokenBucket
 
 ANY: Final = 1 << 40  # messages or bytes: no limit
 _AT_ONCE: Final = 0.05  # of a second's share: with the rest spread, no second ever has more than the rate
@@ -16,32 +17,26 @@ _RAISE_LAST_NS: Final = 600 * NS_PER_S
 _RATE_MAX: Final = 10_000.0  # messages a second from which on nothing is held back
 
 
-class _Bucket:
-    """What may go now, of messages or bytes. It may be overdrawn: what follows waits the longer."""
+class _Bucket(TokenBucket):
+    """A limit on messages or bytes that holds for every single second, including its burst."""
 
-    __slots__ = ("_level", "_seen_ns", "rate")
+    __slots__ = ("rate",)
 
     def __init__(self, rate: float) -> None:
-        self.rate = rate  # a second; 0 for any
-        self._level = 0.0
-        self._seen_ns = 0
+        super().__init__(per_s=0.0, capacity=0.0)
+        self.set_rate(rate)
 
-    def level(self, now_ns: int) -> float:
-        """Units that may go at once."""
-        most = max(1.0, self.rate * _AT_ONCE)
-        gained = (now_ns - self._seen_ns) / NS_PER_S * self.rate * (1 - _AT_ONCE)
-        self._level = min(most, self._level + gained)
-        self._seen_ns = now_ns
-        return self._level
-
-    def spend(self, units: float) -> None:
-        self._level -= units
+    def set_rate(self, rate: float) -> None:
+        """Change the limit per second. 0 means no limit."""
+        self.rate = rate
+        self.per_s = rate * (1 - _AT_ONCE)
+        self.capacity = max(1.0, rate * _AT_ONCE)
 
     def wait_ns(self) -> int:
-        """Until one more may go; 0 where it may now."""
-        if not self.rate or self._level >= 1:
+        """Return the time until one more unit may be sent, or 0 if it may be sent now."""
+        if not self.rate or self.level >= 1:
             return 0
-        return int((1 - self._level) / (self.rate * (1 - _AT_ONCE)) * NS_PER_S) + 1
+        return int(self.seconds_until(1) * NS_PER_S) + 1
 
 
 class Pace:
@@ -66,12 +61,12 @@ class Pace:
 
     def allowance(self, now_ns: int) -> tuple[int, int]:
         """How many messages and bytes may go now; the last message may be larger than what is left."""
-        size_bytes = int(self._bytes.level(now_ns)) if self._bytes.rate else ANY
+        size_bytes = int(self._bytes.refill(now_ns)) if self._bytes.rate else ANY
         if not self._messages.rate:
             return ANY, size_bytes
         if not self._configured and now_ns >= self._raise_ns:
             self._raise(now_ns)
-        return int(self._messages.level(now_ns)), size_bytes
+        return int(self._messages.refill(now_ns)), size_bytes
 
     def spend(self, messages: int, size_bytes: int, now_ns: int) -> None:
         """So many went."""
@@ -90,7 +85,8 @@ class Pace:
     def taken(self, messages: int, now_ns: int) -> None:
         """The receiver acknowledged so many."""
         if self._rate_before is not None:  # a quota that was used up, say: that was no matter of the rate
-            self._messages.rate, self._rate_before = self._rate_before, None
+            self._messages.set_rate(self._rate_before)
+            self._rate_before = None
         self._begin_second(now_ns)
         self._taken += messages
         self._taken_most = max(self._taken_most, self._taken)
@@ -105,12 +101,12 @@ class Pace:
         if not self._configured and not self._taken_most:
             if self._rate_before is None:
                 self._rate_before = self._messages.rate
-            self._messages.rate = 1.0
+            self._messages.set_rate(1.0)
         elif not self._configured and self._taken_most < _NEARLY_ALL * self._sent_most:
             rate = self._taken_most * _AFTER_DROPS
             if self._messages.rate:
                 rate = min(rate, self._messages.rate * _AFTER_DROPS)
-            self._messages.rate = max(1.0, rate)
+            self._messages.set_rate(max(1.0, rate))
             self._raise_ns = now_ns + self._raise_every_ns
             self._raise_every_ns = min(_RAISE_LAST_NS, 2 * self._raise_every_ns)
         self._sent_most = self._taken_most = 0
@@ -118,10 +114,11 @@ class Pace:
     def forgive(self) -> None:
         """It had not dropped them, it was slow to say so."""
         if not self._configured:
-            self._messages.rate, self._rate_before = 0.0, None
+            self._messages.set_rate(0.0)
+            self._rate_before = None
 
     def _raise(self, now_ns: int) -> None:
-        self._messages.rate *= _RAISE_BY
+        self._messages.set_rate(self._messages.rate * _RAISE_BY)
         self._raise_ns = now_ns + self._raise_every_ns
         if self._messages.rate > _RATE_MAX:
-            self._messages.rate = 0.0
+            self._messages.set_rate(0.0)

@@ -13,7 +13,9 @@ import msgspec
 
 from gateway.aio.exchange import ResponseTooLarge
 from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp, StreamedResponse, is_not_http
+from gateway.core.clock import NS_PER_S
 from gateway.core.figures import size
+from gateway.core.token_bucket import TokenBucket
 from gateway.fleet.errors import SourceUnavailable, UpdateRefused
 from gateway.fleet.pairing.connection import proxy_login, reason_of
 from gateway.fleet.settings import ProxySettings
@@ -69,14 +71,15 @@ class Throttle:
     def __init__(self, bytes_per_s: float) -> None:
         """0: no limit."""
         self.bytes_per_s: Final = bytes_per_s
-        self._free_s = 0.0  # when all that was counted has had its time
+        self._bucket: Final = TokenBucket(per_s=bytes_per_s, capacity=0)  # a pause earns no burst
 
     def wait_s(self, size_bytes: int, now_s: float) -> float:
         """Count these bytes. Returns how long to wait before the next ones."""
         if not self.bytes_per_s:
             return 0.0
-        self._free_s = max(self._free_s, now_s) + size_bytes / self.bytes_per_s
-        return self._free_s - now_s
+        self._bucket.refill(round(now_s * NS_PER_S))
+        self._bucket.spend(size_bytes)
+        return self._bucket.seconds_until(0)
 
 
 def too_long(url: str, bytes_max: int) -> UpdateRefused:

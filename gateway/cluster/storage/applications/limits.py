@@ -5,30 +5,20 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.cluster.storage.applications.records import Limits
+from gateway.core.token_bucket import TokenBucket
 
 
-class Rate:
-    """So much a second, and the same at once after a pause. 0: as fast as it goes."""
+class Rate(TokenBucket):
+    """A limit per second, which is also the largest burst. 0 means no limit."""
 
-    __slots__ = ("_left", "_per_s", "_since_ns")
+    __slots__ = ()
 
     def __init__(self, per_s: int) -> None:
-        self._per_s: Final = per_s
-        self._left = float(per_s)
-        self._since_ns = 0
+        super().__init__(per_s=per_s, capacity=per_s)
 
     def wait_s(self, now_ns: int) -> float:
-        """How long to wait; 0 where it may go on. `now_ns`: running time."""
-        if not self._per_s:
-            return 0.0
-        passed_s = (now_ns - self._since_ns) / 1e9
-        self._left = min(float(self._per_s), self._left + passed_s * self._per_s)
-        self._since_ns = now_ns
-        return 0.0 if self._left > 0 else (1 - self._left) / self._per_s
-
-    def spend(self, amount: int) -> None:
-        """Also more than there is: then the next one waits the longer."""
-        self._left -= amount
+        """Return how long the caller must wait, or 0 if it may proceed. `now_ns` is monotonic."""
+        return 0.0 if not self.per_s or self.refill(now_ns) > 0 else self.seconds_until(1)
 
 
 class UseRate:
