@@ -13,7 +13,7 @@ from gateway.aio.patient_thread import PatientThread
 from gateway.config.document_models import DestinationModel
 from gateway.core.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError
-from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.durable import replacing
 
 ANSWER_S: Final = 300.0  # for a large document on a slow share
 NAME_BYTES_MAX: Final = 255  # of a file, on any usual file system
@@ -47,20 +47,11 @@ class FolderDestination:
 
     def _write(self, document: OutgoingDocument) -> None:
         partial = self._path / f".{document.id}.part"
-        try:
-            with partial.open("wb") as file:
-                with contextlib.suppress(OSError):  # some servers decide that themselves
-                    os.fchmod(file.fileno(), self._path.stat().st_mode & 0o666)
-                for chunk in document.chunks():
-                    file.write(chunk)
-                file.flush()
-                os.fsync(file.fileno())
-            partial.replace(self._path / self._name(document))
-        except BaseException:
-            with contextlib.suppress(OSError):
-                partial.unlink()
-            raise
-        RealFileSystem().sync_directory(self._path)
+        with replacing(self._path / self._name(document), partial.open("wb")) as file:
+            with contextlib.suppress(OSError):  # some servers decide that themselves
+                os.fchmod(file.fileno(), self._path.stat().st_mode & 0o666)
+            for chunk in document.chunks():
+                file.write(chunk)
 
     def _name(self, document: OutgoingDocument) -> str:
         """`ADT_0001-1766512345-41.hl7`: unique, and the same each time this document is sent."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import datetime
-import os
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -17,6 +16,7 @@ from drivers.can.tools.bus import listening, lost_frames, until_told
 from drivers.can.wire.frame import Frame
 from gateway.core.errors import GatewayError
 from gateway.core.figures import duration
+from gateway.disk.durable import sync_file
 from gateway.terminal.text import echo
 
 FLUSH_S: Final = 1.0  # so much is lost at most where the power fails
@@ -91,11 +91,8 @@ class _Recorder:
 
 
 def _sync(path: Path) -> None:
-    file = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(file)
-    finally:
-        os.close(file)
+    with path.open("rb") as file:
+        sync_file(file)
 
 
 def convert(source: Path, target: Path, *, zone: datetime.tzinfo, to_zone: datetime.tzinfo) -> int:

@@ -11,6 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import RealFileSystem
 
 KEY_FILE: Final = "pseudonyms.key"
@@ -51,8 +52,7 @@ def _key_in(folder: Path) -> bytes:
         try:
             with os.fdopen(descriptor, "w") as file:
                 file.write(f"{secrets.token_hex(KEY_BYTES)}\n")
-                file.flush()
-                os.fsync(descriptor)
+                sync_file(file)
             with contextlib.suppress(FileExistsError):  # another destination was quicker: its key counts
                 os.link(new, path)
         finally:

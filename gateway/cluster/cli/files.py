@@ -18,13 +18,13 @@ import msgspec
 from gateway.aio.control_socket import SOCKET
 from gateway.aio.exchange import ResponseTooLarge
 from gateway.aio.http.blocking import HttpError, StreamedResponse
-from gateway.api.answers import Refusal
+from gateway.api.request import ErrorBody
 from gateway.cluster.api import FILES, Applied
 from gateway.cluster.cli.store import put_key, said
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
 from gateway.cluster.wire.files import ANY_TYPE, FILE_BYTES_MAX, FileReference
 from gateway.core.errors import GatewayError
-from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.durable import replacing
 from gateway.disk.whole import UNFINISHED
 from gateway.terminal.control_client import NoGateway, Refused
 from gateway.terminal.http_client import SocketConnection, usual_state
@@ -82,15 +82,10 @@ def get_file(key: str, output: Path, state: Path | None) -> str:
     """Write what a key holds to a file, which is the old or the new one whole. Raises `GatewayError`."""
     new = output.with_name(output.name + UNFINISHED)
     try:
-        with new.open("wb") as file:
+        with replacing(output, new.open("wb"), sync_directory=False) as file:
             size = _copy(key, file, state)
-            file.flush()
-            RealFileSystem().open(new).fdatasync()
-        new.replace(output)
     except OSError as error:
         raise GatewayError(f"{output}: cannot be written: {error.strerror or error}") from error
-    finally:
-        new.unlink(missing_ok=True)
     return f"{output}: {size} bytes"
 
 
@@ -141,5 +136,5 @@ def _asked(state: Path | None) -> Iterator[SocketConnection]:
 def _answer(connection: SocketConnection) -> StreamedResponse:
     response = connection.getresponse()
     if response.status != HTTPStatus.OK:
-        raise Refused(response.status, msgspec.json.decode(response.read(), type=Refusal).error)
+        raise Refused(response.status, msgspec.json.decode(response.read(), type=ErrorBody).error)
     return response

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from pathlib import Path
 
 from gateway.aio.clock import SystemClock
@@ -13,6 +12,7 @@ from gateway.cluster.embedded.settings import GROUP, identity_of, places_of
 from gateway.cluster.keyring import Keyring, Secret, is_name, number_of, read_public, read_secret
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, GatewayError
+from gateway.disk.durable import write_private
 from gateway.pipeline.plan.kinds import kinds
 
 
@@ -22,15 +22,11 @@ def make_key(name: str, file: Path) -> str:
         raise GatewayError(f"found {name!r}, expected member-NUMBER or client-NAME")
     secret = Secret.make(name)
     try:
-        descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+        write_private(file, f"{secret.line()}\n".encode())
     except FileExistsError:
         raise GatewayError(f"{file}: is there already, and nothing is changed") from None
     except OSError as error:
         raise GatewayError(f"{file}: cannot be written: {error.strerror}") from error
-    with os.fdopen(descriptor, "w") as out:
-        out.write(f"{secret.line()}\n")
-        out.flush()
-        os.fsync(descriptor)
     return secret.public_line()
 
 

@@ -42,7 +42,7 @@ from gateway.disk.whole import UNFINISHED
 from gateway.features.backup.keeping import is_key_file
 from gateway.features.backup.machine import console_home
 from gateway.features.backup.replaced_configuration import readable_files, secret_files
-from gateway.features.backup.root_writes import open_file, pinned, real_path
+from gateway.features.backup.root_writes import pinned, real_path, replace_safely
 from gateway.features.backup.swap import locked, remove_tree
 from gateway.features.backup.without_secrets import copies_of
 from gateway.pipeline.plan.kinds import kinds
@@ -116,16 +116,10 @@ def _reset_features(state: Path) -> list[str]:
 
 
 def _replace(path: Path, data: bytes, mode: int) -> None:
-    """Replace a file atomically. Unlike `replace_file`, it sets the mode through the descriptor."""
+    """Replace a file atomically and durably."""
     new = path.with_name(path.name + UNFINISHED)
     remove_tree(new)
-    with open(open_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
-        os.fchmod(file.fileno(), mode)
-        file.write(data)
-        file.flush()
-        os.fsync(file.fileno())
-    with pinned(new) as alias:
-        alias.replace(alias.with_name(path.name))
+    replace_safely(path, new, data, mode=mode)
     RealFileSystem().sync_directory(path.parent)
 
 

@@ -18,7 +18,12 @@ import msgspec
 
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.backup.archive import MEMBERS_MAX, ArchiveReader, ArchiveWriter, BackupError, Member
-from gateway.features.backup.root_writes import make_directory, open_file, owner_of_parent, pinned, read_file
+from gateway.features.backup.root_writes import (
+    make_directory,
+    owner_of_parent,
+    read_file,
+    replace_safely,
+)
 
 OBJECTS: Final = "objects"  # the top of their names in a backup
 # Limit (Backup): Chunks of stored objects in a backup.
@@ -102,15 +107,7 @@ def restore_object(home: Path, member: Member, reader: ArchiveReader) -> None:
         if not folder.exists():
             make_directory(folder, 0o700, owner_of_parent(folder))
     new = path.with_name(f"{secrets.token_hex(8)}{_NEW}")
-    with open(open_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
-        os.fchmod(file.fileno(), 0o600)
-        if os.geteuid() == 0:
-            os.fchown(file.fileno(), *owner_of_parent(new))
-        file.write(data)
-        file.flush()
-        os.fsync(file.fileno())
-    with pinned(new) as alias:
-        alias.replace(alias.with_name(path.name))
+    replace_safely(path, new, data, mode=0o600, owner=owner_of_parent(new))
 
 
 def sync_objects(home: Path) -> None:

@@ -16,6 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.root_reads import LINKS_MAX, STEP, is_roots
 from gateway.disk.state_directory import STAGED
@@ -66,6 +67,21 @@ def open_file(path: Path, flags: int, mode: int = 0o600) -> int:
         os.close(descriptor)
         raise OSError(errno.EINVAL, "expected a regular file", str(path))
     return descriptor
+
+
+def replace_safely(path: Path, draft: Path, data: bytes, *, mode: int, owner: Owner | None = None) -> None:
+    """Replace a file atomically by way of `draft`, a free name beside it. Only root applies `owner`.
+
+    Unlike `gateway.disk.whole.replace_file`, it follows no link. The caller syncs the directory.
+    """
+    with open(open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
+        os.fchmod(file.fileno(), mode)
+        if owner is not None and os.geteuid() == 0:
+            os.fchown(file.fileno(), *owner)
+        file.write(data)
+        sync_file(file)
+    with pinned(draft) as alias:
+        alias.replace(alias.with_name(path.name))
 
 
 def read_file(path: Path) -> bytes:

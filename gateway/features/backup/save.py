@@ -13,6 +13,7 @@ import msgspec
 
 from gateway.config.inventory import Inventory, read_inventory
 from gateway.core.errors import ConfigError
+from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.root_reads import RootReads
@@ -184,7 +185,7 @@ def _write(
             own_files = len(archive.items)
             copied = Copied() if objects is None else copy_objects(archive, objects)
             archive.finish(collected.directories, owners)
-            os.fsync(descriptor)
+            sync_file(descriptor)
             partial.replace(file)
         except BaseException:
             partial.unlink(missing_ok=True)

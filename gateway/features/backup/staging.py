@@ -12,6 +12,7 @@ from typing import Final
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.core.errors import StorageError
+from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.segment import HEADER_BYTES, parse_name, read_header
@@ -156,7 +157,7 @@ class Staging:
             if os.geteuid() == 0:
                 os.fchown(descriptor, *self._owner(name))
             os.fchmod(descriptor, mode)
-            os.fsync(descriptor)
+            sync_file(descriptor)
         finally:
             os.close(descriptor)
         return path
@@ -212,4 +213,4 @@ def _copy(source: Path, path: Path) -> None:
         if os.geteuid() == 0:
             os.fchown(new.fileno(), *_ids(status))
         os.fchmod(new.fileno(), status.st_mode & 0o777)
-        os.fsync(new.fileno())
+        sync_file(new)

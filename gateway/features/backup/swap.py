@@ -15,6 +15,7 @@ from pathlib import Path
 import msgspec
 
 from gateway.core.errors import StorageError
+from gateway.disk.durable import sync_file
 from gateway.disk.filesystem import File, RealFileSystem
 from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.state_directory import INTENT, LOCK, STAGED
@@ -81,8 +82,7 @@ def write_intent(state: Path, intent: Intent) -> None:
     remove_tree(draft)
     with open(open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644), "wb") as file:
         file.write(msgspec.json.encode(intent))
-        file.flush()
-        os.fsync(file.fileno())
+        sync_file(file)
     _rename(draft, path)
     _files.sync_directory(state)
 

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
+from gateway.disk.durable import sync_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Piece
 
@@ -42,7 +43,7 @@ class PartialPiece:
             if Piece.of(os.pread(self._descriptor, self.piece.size_bytes + 1, 0)) != self.piece:
                 os.ftruncate(self._descriptor, 0)
                 return False
-            os.fdatasync(self._descriptor)
+            sync_file(self._descriptor)
             self._destination.parent.mkdir(parents=True, exist_ok=True)
             self._path.replace(self._destination)
         return True

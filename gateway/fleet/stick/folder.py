@@ -9,7 +9,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.durable import replacing
 from gateway.disk.whole import UNFINISHED
 from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable
 from gateway.fleet.locations import Locations
@@ -149,10 +149,6 @@ def write_durably(folder: Path, path: str, data: bytes) -> Path:
     place = make_place(folder, path)
     new = place.with_name(f"{place.name}.{os.getpid()}{UNFINISHED}")  # agent and command may both write
     new.unlink(missing_ok=True)
-    with new.open("xb") as file:
+    with replacing(place, new.open("xb")) as file:
         file.write(data)
-        file.flush()
-        os.fsync(file.fileno())
-    new.replace(place)
-    RealFileSystem().sync_directory(place.parent)
     return place
