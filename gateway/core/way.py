@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
 import msgspec
 
@@ -19,6 +19,15 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     name: str  # a word or two: registers, raw, scale, expression …
     how: str = ""  # the source or the rule
     value: Shown = None  # the result; bytes as hexadecimal digits
+
+
+@runtime_checkable
+class StepDetails(Protocol):
+    """A service that knows the current state of a step that its feature adds to the way of a value."""
+
+    def detailed(self, tag: str, step: Step) -> Step:
+        """Return the step with that state. Return other features' steps unchanged."""
+        ...
 
 
 class Read(NamedTuple):

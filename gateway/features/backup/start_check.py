@@ -25,7 +25,7 @@ from gateway.config.faults import Collector
 from gateway.config.features import features
 from gateway.config.files import main_file, read_files
 from gateway.config.site import Site
-from gateway.config.tree import walk
+from gateway.config.tree import Scalar, walk
 from gateway.config.yaml_files import SUFFIXES as YAML_SUFFIXES
 from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.root_reads import STEP, is_roots
@@ -194,7 +194,8 @@ def _lacking(site: Site) -> Iterator[str]:
 def _is_fleet_member(config: Path) -> bool:
     """Return whether a configuration needs a fleet identity. Backups of earlier releases do not say."""
     root = read_files(main_file(config), Collector(), [])
-    return len(list(walk(root, ("fleet", "server")))) == 1
+    nodes = list(walk(root, ("fleet", "server")))  # a `server` that is a scalar is null
+    return sum(not isinstance(node, Scalar) for node in nodes) == 1
 
 
 def _listen_fault(host: str, port: int, *, starts_now: bool) -> str:

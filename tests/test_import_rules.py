@@ -1,0 +1,122 @@
+"""The import rules. The layers are import-linter's contracts in pyproject.toml; the rest is checked here."""
+
+from __future__ import annotations
+
+import ast
+import re
+import subprocess
+import sys
+from graphlib import CycleError, TopologicalSorter
+from importlib import import_module
+from pathlib import Path
+
+import grimp
+import pytest
+
+from gateway.shipped_features import SHIPPED_FEATURES
+
+ROOT = Path(__file__).resolve().parent.parent
+RECURSIVE = "drivers.fhir.validation"  # resources contain resources, so its checks call each other
+
+
+@pytest.fixture(scope="module")
+def graph() -> grimp.ImportGraph:
+    """All imports, also those inside functions and under TYPE_CHECKING."""
+    return grimp.build_graph("gateway", "drivers", "firmware_bridge", cache_dir=None)
+
+
+def is_in(module: str, package: str) -> bool:
+    return f"{module}.".startswith(f"{package}.")
+
+
+def feature_of(module: str) -> str | None:
+    return next((package.rpartition(".")[2] for package in SHIPPED_FEATURES if is_in(module, package)), None)
+
+
+@pytest.mark.long
+def test_the_contracts_of_import_linter_hold() -> None:
+    done = subprocess.run(
+        [
+            sys.executable,
+            "-c",
+            "from importlinter.cli import lint_imports_command as main; main()",
+            "--no-cache",
+        ],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert re.search(r"Contracts: [1-9]\d* kept, 0 broken", done.stdout), done.stdout
+
+
+def test_no_modules_import_each_other(graph: grimp.ImportGraph) -> None:
+    imports = {
+        module: {
+            imported
+            for imported in graph.find_modules_directly_imported_by(module)
+            if not (is_in(module, RECURSIVE) and is_in(imported, RECURSIVE))
+        }
+        for module in graph.modules
+    }
+    try:
+        TopologicalSorter(imports).prepare()
+    except CycleError as error:
+        pytest.fail(" imports ".join(reversed(error.args[1])))
+
+
+def test_each_feature_requires_exactly_the_features_that_it_imports(graph: grimp.ImportGraph) -> None:
+    imported, required = {}, {}
+    for package in SHIPPED_FEATURES:
+        modules = {package, *graph.find_descendants(package)}
+        targets = set().union(*map(graph.find_modules_directly_imported_by, modules))
+        imported[package] = set(map(feature_of, targets - modules)) - {None}
+        required[package] = set(import_module(f"{package}.feature").FEATURE.requires)
+    assert imported == required
+
+
+def test_every_folder_of_features_is_in_the_list(graph: grimp.ImportGraph) -> None:
+    assert graph.find_children("gateway.features") <= set(SHIPPED_FEATURES)
+
+
+def test_only_features_import_features(graph: grimp.ImportGraph) -> None:
+    faults = [
+        f"{importer} imports {module}"
+        for module in filter(feature_of, graph.modules)
+        for importer in graph.find_modules_that_directly_import(module)
+        if feature_of(importer) is None
+    ]
+    assert sorted(faults) == []
+
+
+def test_drivers_do_not_import_each_other(graph: grimp.ImportGraph) -> None:
+    imports = graph.find_matching_direct_imports("drivers.** -> drivers.**")
+    assert imports
+    assert [found for found in imports if len({name.split(".")[1] for name in found.values()}) > 1] == []
+
+
+def test_no_string_hides_the_import_of_a_feature(graph: grimp.ImportGraph) -> None:
+    """`import_module("…")` and `python -m …` are invisible to the graph."""
+    lists = {ROOT / "gateway/__init__.py", ROOT / "gateway/shipped_features.py"}
+    quoted = re.compile(r"""["'](gateway\.(?:features|cluster|fleet)\.[\w.]+)""")
+    faults = []
+    for path in {*ROOT.glob("gateway/**/*.py"), *ROOT.glob("drivers/**/*.py")} - lists:
+        if feature_of(".".join(path.relative_to(ROOT).parts)) is None:
+            named = filter(feature_of, set(quoted.findall(path.read_text())) & graph.modules)
+            faults += [f"{path.relative_to(ROOT)} names {module}" for module in named]
+    assert sorted(faults) == []
+
+
+def test_core_imports_config_only_for_the_type_checker(graph: grimp.ImportGraph) -> None:
+    faults = []
+    for found in graph.find_matching_direct_imports("gateway.core.* -> gateway.config.*"):
+        path = ROOT / f"{found['importer'].replace('.', '/')}.py"
+        guarded = [
+            range(node.lineno, node.body[-1].end_lineno + 1)
+            for node in ast.parse(path.read_text()).body
+            if isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
+        ]
+        numbers = [detail["line_number"] for detail in graph.get_import_details(**found)]
+        faults += [f"{path}:{number}" for number in numbers if not any(number in lines for lines in guarded)]
+    assert faults == []
