@@ -15,6 +15,7 @@ from drivers.modbus.requests import Reply
 from drivers.modbus.wire import pdu as p
 from drivers.modbus.wire.client import Answer, ClientSession, Event, Lost, Mismatched, TimedOut
 from drivers.modbus.wire.pdu import Table
+from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 
 _log = logging.getLogger("drivers.modbus")
@@ -91,7 +92,7 @@ class AutomaticParallelism:
         self._clock: Final = clock
         self._changed = asyncio.Event()
         self._wait_s: float | None = None  # until the next trial
-        self._again_s = AGAIN_S
+        self._backoff: Final = Backoff(first_s=AGAIN_S, limit_s=AGAIN_S_MAX, has_jitter=False)
         self._is_trying = False
         self._task: asyncio.Task[None] | None = None
 
@@ -113,7 +114,7 @@ class AutomaticParallelism:
     def renew(self) -> None:
         """A new connection, perhaps to another device: one request at a time until it was tried."""
         self._session.in_flight_max = 1
-        self._again_s = AGAIN_S
+        self._backoff.reset()
         self._wake(SETTLE_S)
 
     def fault(self, event: Event) -> None:
@@ -127,15 +128,11 @@ class AutomaticParallelism:
                 "link": self._link,
                 "max_in_flight": self._session.in_flight_max,
                 "reason": FAULTS[event.__class__],
-                "tried_again_in_s": self._again_s,
+                "tried_again_in_s": self._backoff.next_s,
             },
         )
         self._session.in_flight_max = 1
-        self._wake(self._later())
-
-    def _later(self) -> float:
-        wait_s, self._again_s = self._again_s, min(2 * self._again_s, AGAIN_S_MAX)
-        return wait_s
+        self._wake(self._backoff.wait_s())
 
     def _wake(self, wait_s: float) -> None:
         self._wait_s = wait_s
@@ -160,7 +157,7 @@ class AutomaticParallelism:
             self._is_trying = False
             self._hold(False)
         if found == 1:
-            self._wait_s = self._later()
+            self._wait_s = self._backoff.wait_s()
         _log.info("requests the device takes at once", extra={"link": self._link, "max_in_flight": found})
 
     async def _together(self, reads: Sequence[bytes]) -> Sequence[Reply]:

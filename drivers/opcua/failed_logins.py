@@ -13,6 +13,7 @@ import msgspec
 
 from drivers.opcua.services import ServiceError
 from drivers.opcua.wire.status_codes import StatusCode
+from gateway.core.backoff import backoff_delay
 from gateway.core.clock import NS_PER_S
 
 GUESSES: Final = 5  # failures until the first wait
@@ -32,7 +33,7 @@ class _Failures(msgspec.Struct):
 
     def add(self, now_ns: int) -> None:
         self.count = 1 if now_ns - self.until_ns > FORGET_NS else self.count + 1
-        wait_s = min(1 << min(self.count - GUESSES, 16), WAIT_S_MAX) if self.count >= GUESSES else 0
+        wait_s = backoff_delay(1, self.count - GUESSES, limit=WAIT_S_MAX) if self.count >= GUESSES else 0
         self.until_ns = now_ns + wait_s * NS_PER_S
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import enum
-import random
 from collections.abc import Callable
 from typing import Final, Protocol
 
 from gateway.aio.link_log import LinkLog
 from gateway.aio.pump import Owner, Pump, Traffic, explain, unsent_level
 from gateway.aio.waiting import wait_at_most
+from gateway.core.backoff import Backoff
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.components import ListenerLoad
@@ -34,26 +34,6 @@ class Reopen(enum.Enum):
 
     AT_ONCE = "at once"
     ON_DEMAND = "on demand"  # when the owner calls `wake` or `flush`
-
-
-class Backoff:
-    """Growing waits with full jitter in their upper half, capped. Seconds."""
-
-    def __init__(self, *, first_s: float, limit_s: float, rng: random.Random | None = None) -> None:
-        self._first_s = first_s
-        self._limit_s = limit_s
-        self._rng = rng or random.Random()  # noqa: S311 - spreads reconnects, guards nothing
-        self._next_s = first_s
-
-    def reset(self) -> None:
-        """The last attempt was a success."""
-        self._next_s = self._first_s
-
-    def wait_s(self) -> float:
-        """How long to wait before the next attempt."""
-        wait = self._next_s
-        self._next_s = min(self._limit_s, self._next_s * 2)
-        return wait * self._rng.uniform(0.5, 1.0)
 
 
 async def pause(wait_s: float, *, unless: asyncio.Event) -> None:

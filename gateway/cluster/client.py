@@ -31,6 +31,7 @@ from gateway.cluster.wire.files import (
 )
 from gateway.cluster.wire.frames import Ask, Held, Look, Reply
 from gateway.cluster.wire.watch import Compacted, Course, Update
+from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
@@ -180,10 +181,10 @@ class ClusterClient:
         outcome = _done(await self._persist(lambda id_: Ask(id_, piece)))
         if not outcome.is_done:
             return outcome.revision
-        spread, pause_s = SpreadFile(reference.digest, reference.size), _PAUSE_S / 10
-        while not _done(await self._persist(lambda id_: Ask(id_, spread))).is_done:
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _FETCH_S)
+        spread = SpreadFile(reference.digest, reference.size)
+        backoff = Backoff(first_s=_PAUSE_S / 10, limit_s=_FETCH_S, has_jitter=False)
+        while not _done(await self._persist(lambda id_: Ask(id_, spread))).is_done:  # noqa: ASYNC110 - polls a member
+            await asyncio.sleep(backoff.wait_s())
         return None
 
     async def watch(

@@ -7,6 +7,8 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from gateway.core.backoff import Backoff
+
 FIRST_RETRY_S: Final = 60.0  # after a failure; it doubles, because failed logins can lock an account
 INTERVAL_S: Final = 3600.0
 _log = logging.getLogger("gateway.link")
@@ -31,12 +33,13 @@ class StandbyCheck:
         """Test all other addresses now and then periodically, until cancelled."""
         self._errors.pop(active_url, None)
         others = [url for url in self._urls if url != active_url]
-        retry_s = FIRST_RETRY_S
+        backoff = Backoff(first_s=FIRST_RETRY_S, limit_s=INTERVAL_S, has_jitter=False)
         while others and len(self._urls) > 1:
             for url in others:
                 self._record(url, await self._try_address(url))
-            await asyncio.sleep(retry_s if self._errors else INTERVAL_S)
-            retry_s = min(INTERVAL_S, 2 * retry_s) if self._errors else FIRST_RETRY_S
+            await asyncio.sleep(backoff.wait_s() if self._errors else INTERVAL_S)
+            if not self._errors:
+                backoff.reset()
 
     def _record(self, url: str, error: str) -> None:
         facts = {"link": self._link, "url": url}

@@ -18,6 +18,7 @@ from drivers.opcua.client.variable_keys import address_text, ask_about, keys_of,
 from drivers.opcua.client.variables import browse_all
 from drivers.opcua.wire.standard_ids import OBJECTS
 from gateway.aio.waiting import wait_at_most
+from gateway.core.backoff import Backoff
 from gateway.core.driver import TakeTags
 from gateway.core.errors import GatewayError
 
@@ -48,7 +49,7 @@ class TagFinder:
 
     async def run(self, session: ServerSession) -> None:
         """Look now, and whenever it is asked for. What goes wrong costs the connection nothing."""
-        retry_s = RETRY_S
+        backoff = Backoff(first_s=RETRY_S, limit_s=RETRY_MAX_S, has_jitter=False)
         while self._devices and self.take_tags is not None:
             self._is_asked.clear()
             for device, model in self._devices:
@@ -66,8 +67,8 @@ class TagFinder:
                         self._faults.pop(device, None)
                         self.take_tags(device, tags)
             # A server that has just started may not have loaded its program yet.
+            retry_s = backoff.wait_s()
             await wait_at_most(retry_s if self._faults else None, self._is_asked)
-            retry_s = min(RETRY_MAX_S, 2 * retry_s)
 
     def _fail(self, device: str, fault: str) -> None:
         if self._faults.get(device) != fault:

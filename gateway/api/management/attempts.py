@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.backoff import backoff_delay
 from gateway.core.clock import NS_PER_S
 
 FREE: Final = 5  # without a wait
@@ -53,7 +54,7 @@ class Attempts:
             if len(self._wrong) >= KEYS_MAX:
                 del self._wrong[next(iter(self._wrong))]  # the one that was wrong the longest ago
             count = wrong.count + 1
-            wait_s = 0 if count < FREE else min(1 << min(count - FREE, 10), WAIT_S_MAX)
+            wait_s = 0 if count < FREE else backoff_delay(1, count - FREE, limit=WAIT_S_MAX)
             self._wrong[key] = _Wrong(count, now_ns, now_ns + wait_s * NS_PER_S)
         return 0
 

@@ -13,8 +13,8 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from gateway.aio.cancellation import CancelledAfterStoring
-from gateway.aio.endpoint import Backoff
 from gateway.aio.threads import Worker
+from gateway.core.backoff import Backoff
 from gateway.core.document_transport import ConfirmationFollows, HoldQueue, OrderKeys
 from gateway.core.errors import LinkError, RemoteProtocolError, StorageError, StorageFull
 from gateway.core.ports import Receipt

@@ -7,6 +7,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from gateway.core.backoff import backoff_delay
 from gateway.core.both_changed import is_gateway
 from gateway.core.clock import Clock
 from gateway.core.command import CommandResult, Outcome, Policy, RefusalCause
@@ -179,7 +180,7 @@ class DesiredWriter:
         else:
             one.reason = result.reason or result.outcome.value
             one.is_over = result.outcome is not Outcome.REJECTED or result.cause not in PASSING
-            one.next_ns = now_ns + min(AGAIN_NS << (one.count - 1), AGAIN_NS_MAX)
+            one.next_ns = now_ns + backoff_delay(AGAIN_NS, one.count - 1, limit=AGAIN_NS_MAX)
         self._changed(shadow)
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from gateway.core.backoff import backoff_delay
+
 FIRST_S_MAX: Final = 300.0  # after a start: 1,000 gateways come at about three a second
 HURRIED_FIRST_S_MAX: Final = 10.0  # the same in the middle of an update, or after joining
 RETRY_S: Final = 15.0  # after the first failure; it doubles up to the usual time
@@ -49,8 +51,9 @@ class AskingTimes:
     def failed(self, now_s: float, *, is_hurried: bool) -> None:
         """`is_hurried`: the server has not heard of a change yet, or waits for this gateway."""
         longest_s = min(self._usual_s, HURRIED_RETRY_S_MAX) if is_hurried else self._usual_s
-        self._not_after(now_s + min(RETRY_S * 2**self._failures, longest_s) * self._uniform(0.5, 1))
-        self._failures = min(self._failures + 1, 20)
+        delay_s = backoff_delay(RETRY_S, self._failures, limit=longest_s)
+        self._not_after(now_s + delay_s * self._uniform(0.5, 1))
+        self._failures += 1
 
     def changed(self, now_s: float) -> None:
         """There is something new to report. While the server is away, it waits for the next try."""

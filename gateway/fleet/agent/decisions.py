@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from gateway.core.backoff import backoff_delay
 from gateway.fleet.agent.memory import RolloutNotes
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
@@ -128,8 +129,9 @@ def _said_by_installer(situation: Situation, offer: Offer) -> Update | None:
     if said.phase in _ENDED:
         return said
     # Each try may restart the gateway twice, so the pauses grow. A clock that was set back ends one.
-    pause_s = max(RETRY_S_MIN, offer.rollout.policy.watch_s) * 2 ** min(max(notes.requests - 1, 0), 20)
-    return said if 0 <= situation.now_ms - said.since_ms < 1000 * min(pause_s, RETRY_S_MAX) else None
+    first_s = max(RETRY_S_MIN, offer.rollout.policy.watch_s)
+    pause_s = backoff_delay(first_s, max(notes.requests - 1, 0), limit=RETRY_S_MAX)
+    return said if 0 <= situation.now_ms - said.since_ms < 1000 * pause_s else None
 
 
 def _before_installing(situation: Situation, offer: Offer, earlier: list[tuple[Offer, Update]]) -> Update:

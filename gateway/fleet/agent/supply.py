@@ -11,6 +11,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from gateway.aio.blocking_call import BlockingCall
+from gateway.core.backoff import backoff_delay
 from gateway.core.clock import Clock
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.jobs import Fetch, Gateway, Import, Job, JobState, Verify, run_job
@@ -236,10 +237,8 @@ class Supply:
     def _pause(self, key: int, *, is_long: bool) -> None:
         """What was refused would most likely come the same way again, and cost its bytes again."""
         failures, usual_s = self._pauses.get(key, (0, 0.0))[0], self._gateway.settings.ask_s
-        pause_s = (
-            min(usual_s * 2**failures, VERIFY_AGAIN_S) if is_long else min(RETRY_S * 2**failures, usual_s)
-        )
-        self._pauses[key] = (min(failures + 1, 20), self._now_s() + pause_s)
+        first_s, limit_s = (usual_s, VERIFY_AGAIN_S) if is_long else (RETRY_S, usual_s)
+        self._pauses[key] = (failures + 1, self._now_s() + backoff_delay(first_s, failures, limit=limit_s))
 
     def _now_s(self) -> float:
         return self._clock.monotonic_ns() / 1e9

@@ -17,6 +17,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.backoff import Backoff
 from gateway.fleet.agent.web import StallLimits, WebClient
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Piece
@@ -123,7 +124,8 @@ class Swarm:
     def _take(self, holder: str, piece: Piece) -> bytes | None:
         patience = self._patience
         give_up_s = time.monotonic() + patience.soon_s + piece.size_bytes / patience.line_bytes_per_s_min
-        pause_s, data, client = _LOOKS_S[0], bytearray(), self._clients[holder]
+        data, client = bytearray(), self._clients[holder]
+        backoff = Backoff(first_s=_LOOKS_S[0], limit_s=_LOOKS_S[1], has_jitter=False)
         while True:
             try:
                 reply = client.download(
@@ -135,8 +137,7 @@ class Swarm:
             client.close()
             if reply.status != SOON or time.monotonic() > give_up_s:
                 break
-            time.sleep(pause_s)
-            pause_s = min(2 * pause_s, _LOOKS_S[1])
+            time.sleep(backoff.wait_s())
         if reply.status == HTTPStatus.OK and Piece.of(bytes(data)) == piece:
             return bytes(data)
         if reply.status != HTTPStatus.NOT_FOUND:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import math
-import random
 import ssl
 import time
 from collections.abc import Callable, Iterator
@@ -16,6 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp
+from gateway.core.backoff import Backoff
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.identity import Identity, Member
@@ -93,7 +93,8 @@ def retry_while_unavailable(
 
     The last attempt starts after `timeout_s`, and its error is raised.
     """
-    delay_s, last_error, deadline_s = RETRY_FIRST_S, "", monotonic() + timeout_s
+    last_error, deadline_s = "", monotonic() + timeout_s
+    backoff = Backoff(first_s=RETRY_FIRST_S, limit_s=RETRY_MAX_S)
     while True:
         try:
             return attempt()
@@ -104,8 +105,7 @@ def retry_while_unavailable(
             if str(error) != last_error:
                 last_error = str(error)
                 on_new_error(last_error)
-        sleep(min(left_s, random.uniform(delay_s / 2, delay_s)))  # noqa: S311 - jitter
-        delay_s = min(2 * delay_s, RETRY_MAX_S)
+        sleep(min(left_s, backoff.wait_s()))
 
 
 @contextlib.contextmanager

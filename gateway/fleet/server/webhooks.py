@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.aio.blocking_call import BlockingCall
-from gateway.aio.endpoint import Backoff
+from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.features.alarms.notifications.mail import NotSent
 from gateway.features.alarms.notifications.webhook import post_with_key

@@ -15,6 +15,7 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import MEMBERS
 from gateway.cluster.storage.objects.chunk_files import digest_of
 from gateway.cluster.storage.shared_keys import SharedKey
+from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageFull
 
@@ -55,7 +56,7 @@ class ChunkHolder:
         self._key: Final = key
         self._clock: Final = clock
         self._away_until_ns = 0
-        self._away_s = AWAY_S
+        self._backoff: Final = Backoff(first_s=AWAY_S, limit_s=AWAY_S_MAX, has_jitter=False)
         self.away_since_ns = 0  # 0: it answers
         if record.certificate:
             credentials = grpc.ssl_channel_credentials(record.certificate.encode())
@@ -119,11 +120,11 @@ class ChunkHolder:
                 _log.warning(
                     "a member keeps no chunks", extra={"member": self.name, "reason": error.details()}
                 )
-            self._away_until_ns = now_ns + int(self._away_s * 1e9)
-            self._away_s = min(AWAY_S_MAX, 2 * self._away_s)
+            self._away_until_ns = now_ns + int(self._backoff.wait_s() * 1e9)
             raise MemberAway(f"member {self.name}: {error.details() or error.code().name}") from None
         if self.away_since_ns:
-            self.away_since_ns, self._away_s = 0, AWAY_S
+            self.away_since_ns = 0
+            self._backoff.reset()
             _log.info("a member keeps chunks again", extra={"member": self.name})
         return answer
 

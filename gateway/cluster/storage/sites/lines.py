@@ -17,6 +17,7 @@ from gateway.cluster.storage.sites.config import site_name
 from gateway.cluster.storage.sites.link import SiteLink
 from gateway.cluster.storage.sites.ports import Figures, Handler, SiteRequest, SiteSilent, Urgency
 from gateway.cluster.storage.sites.wire.frames import Hello
+from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 
 _log = logging.getLogger("gateway.sites")
@@ -182,7 +183,7 @@ class Lines:
         """Connect again and again, and go back to a better line once it works."""
         if self._own > neighbour.name:
             await asyncio.sleep(YIELD_S)
-        wait_s = AGAIN_S
+        backoff = Backoff(first_s=AGAIN_S, limit_s=AGAIN_S_MAX, has_jitter=False)
         while True:
             link = neighbour.link
             better = self._better(neighbour)
@@ -195,12 +196,11 @@ class Lines:
                 await asyncio.sleep(BETTER_S)
             for way in self._better(neighbour):
                 if await self._connect(neighbour, way):
-                    wait_s = AGAIN_S
+                    backoff.reset()
                     break
             else:
                 if neighbour.link is None:
-                    await asyncio.sleep(wait_s)
-                    wait_s = min(2 * wait_s, AGAIN_S_MAX)
+                    await asyncio.sleep(backoff.wait_s())
 
     @staticmethod
     def _better(neighbour: Neighbour) -> tuple[Way, ...]:

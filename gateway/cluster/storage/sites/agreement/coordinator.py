@@ -56,6 +56,7 @@ from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRefused, SiteSilent
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
+from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
@@ -127,7 +128,8 @@ class Coordinator:
             await self._waiting.wait(name, asked)
             return
         now_s, copy, operation = asyncio.get_running_loop().time, self._store.copy, asked.operation
-        until_s, pause_s, seen = now_s() + LOCKED_S, PAUSE_S, Seen()
+        until_s, seen = now_s() + LOCKED_S, Seen()
+        backoff = Backoff(first_s=PAUSE_S, limit_s=PAUSE_S_MAX, has_jitter=False)
         while copy.get(WRITES + name) is not None:
             begun_s = now_s()
             try:
@@ -142,8 +144,7 @@ class Coordinator:
             if now_s() > until_s:
                 await self._refuse(name, GatewayError(f"nothing was written: {locked}"))
                 return
-            await asyncio.sleep(pause_s + self._rank() * 2 * (now_s() - begun_s))
-            pause_s = min(2 * pause_s, PAUSE_S_MAX)
+            await asyncio.sleep(backoff.wait_s() + self._rank() * 2 * (now_s() - begun_s))
 
     def _rank(self) -> int:
         """Sites that want the same at the same time give way by name."""
