@@ -49,8 +49,8 @@ class TerminalDocuments:
             return
         import msgspec
 
+        from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
         from gateway.disk.filesystem import RealFileSystem
-        from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series
         from gateway.pipeline.views.source import rfc3339
         from gateway.terminal.access_audit import audit_directory, who
 

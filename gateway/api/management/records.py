@@ -12,10 +12,10 @@ from zoneinfo import ZoneInfo
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.management.audit_lines import newest_lines
 from gateway.api.request import Answer, Request, answer
 from gateway.api.route import Route
 from gateway.core.role import Role
+from gateway.disk.audit.reading import newest_lines
 from gateway.pipeline.plan.spreadsheet import csv_table
 from gateway.pipeline.status.recent_logs import LogLine, RecentLogs
 

@@ -9,10 +9,10 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.management.audit_lines import newest_lines
 from gateway.api.request import Answer, Request, answer
 from gateway.api.route import Route
 from gateway.core.role import Role
+from gateway.disk.audit.reading import newest_lines
 from gateway.pipeline.commands.audit import AuditLine, InterventionLine
 
 

@@ -13,8 +13,8 @@ import msgspec
 from gateway.core.alarms import AlarmPriority, AlarmState, AlarmValue
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import StorageError
+from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series
 
 _log = logging.getLogger("gateway.alarms")
 

@@ -10,8 +10,8 @@ import msgspec
 
 from gateway.core.alarms import AlarmState
 from gateway.core.errors import StorageError
+from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.whole import WholeFile
 from gateway.features.alarms.reported import SavedFault
 

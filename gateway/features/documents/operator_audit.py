@@ -9,8 +9,8 @@ import msgspec
 
 from gateway.core.clock import Clock
 from gateway.core.tasks import RunInThread
+from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.features.documents.api import ContentRequest, DocumentRequest
 from gateway.features.documents.records import id_text
 from gateway.features.documents.search import DocumentQuery

@@ -22,9 +22,9 @@ from gateway.aio.threads import Worker
 from gateway.core.clock import Clock
 from gateway.core.document import Document
 from gateway.core.errors import StorageError, StorageFull
+from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
-from gateway.disk.series import Series
 from gateway.disk.state_directory import AUDIT_RESERVE
 from gateway.features.documents.disk_reserve import DiskReserve
 from gateway.features.documents.records import LANE, StoredDocument, id_of, id_text

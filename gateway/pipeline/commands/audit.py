@@ -11,8 +11,8 @@ import msgspec
 
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Value
+from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series, storage_error
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series, storage_error
 from gateway.pipeline.translate.payload import rfc3339
 
 INTERRUPTED: Final = "was being carried out when the gateway stopped"

@@ -12,8 +12,8 @@ import msgspec
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.pipeline.delivery.refused import ORPHAN_ADVICE, RefusedMessages
 from gateway.pipeline.views.refused import RefusedDone, RefusedList, RefusedRequest, RefusedTopicView
 from gateway.pipeline.views.source import rfc3339

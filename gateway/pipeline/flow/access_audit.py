@@ -9,8 +9,8 @@ from typing import Final
 import msgspec
 
 from gateway.core.errors import StorageError
+from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series
 
 GATEWAY: Final = "access"  # what the running gateway writes
 TERMINAL: Final = "access-terminal"  # what `gateway user` writes, beside a gateway that runs

@@ -11,7 +11,7 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.core.document import Document
 from gateway.core.errors import StorageError, StorageFull
-from gateway.disk.series import Series
+from gateway.disk.audit.series import Series
 from gateway.disk.state_directory import AUDIT_RESERVE, is_backed_up
 from gateway.features.documents import disk_reserve
 from gateway.features.documents import transfer_audit as document_trail

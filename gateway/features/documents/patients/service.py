@@ -2,29 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from gateway.api.answers import Handler, Pending, Response, refusal
+from gateway.api.request import Refused
 from gateway.config.patients import PatientsSection
 from gateway.core.clock import Clock
 from gateway.core.document import DocumentKind
 from gateway.core.errors import StorageError
 from gateway.core.patients import Patient, TellsAdmissions
 from gateway.core.tasks import RunInThread
+from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series
-from gateway.features.documents.patients.api import (
-    PATH,
-    DeviceList,
-    DeviceView,
-    PatientRequest,
-    answer_patients,
-)
+from gateway.features.documents.patients.api import DeviceList, DeviceView, PatientRequest
 from gateway.features.documents.patients.register import PatientRegister
 from gateway.pipeline.views.source import rfc3339
 
@@ -58,7 +51,6 @@ class AssignedDevices:
         self._run_in_thread: Final = run_in_thread
         self._types: Final = types
         self._audit: Series | None = None
-        self._tasks: Final[set[asyncio.Task[None]]] = set()
 
     async def use(self, section: PatientsSection | None) -> None:
         """From now on. Raises `StorageError`."""
@@ -102,24 +94,13 @@ class AssignedDevices:
 
     # For people
 
-    def handlers(self) -> Mapping[str, Handler]:
-        """As `Answering.handlers`."""
-        return {} if self.register is None else {PATH: self._answer}
-
-    def _answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending:
-        return answer_patients(self, self._clock.wall_ns(), method, path, query, who)
-
-    def look(self, *, by: str, answer: Callable[[Response], None]) -> None:
+    async def look(self, *, by: str) -> DeviceList:
         """As `PatientSource.look`."""
-        self._spawn(self._look(by, answer))
-
-    async def _look(self, by: str, answer: Callable[[Response], None]) -> None:
         try:
             await self._write(PatientLine(time=self._now(), by=by, did="look"))
         except StorageError as error:
-            answer(refusal(503, f"nobody may look while the audit cannot be written: {error}"))
-        else:
-            answer(Response(200, msgspec.json.encode(self._listed())))
+            raise Refused(503, f"nobody may look while the audit cannot be written: {error}") from None
+        return self._listed()
 
     def _listed(self) -> DeviceList:
         register = self.register
@@ -143,11 +124,8 @@ class AssignedDevices:
                 )
         return DeviceList(tuple(views))
 
-    def execute(self, request: PatientRequest, answer: Callable[[Response], None]) -> None:
+    async def execute(self, request: PatientRequest) -> DeviceList:
         """As `PatientSource.execute`."""
-        self._spawn(self._execute(request, answer))
-
-    async def _execute(self, request: PatientRequest, answer: Callable[[Response], None]) -> None:
         register = self.register
         try:
             if register is None:
@@ -164,11 +142,10 @@ class AssignedDevices:
                 register.assignments.begin(request.device, patient, request.at_ns, by=request.by)
             await register.save()
         except ValueError as error:
-            answer(refusal(409, str(error)))
+            raise Refused(409, str(error)) from None
         except StorageError as error:
-            answer(refusal(503, str(error)))
-        else:
-            await self._look(request.by, answer)
+            raise Refused(503, str(error)) from None
+        return await self.look(by=request.by)
 
     @staticmethod
     def _patient(register: PatientRegister, request: PatientRequest) -> Patient | None:
@@ -203,8 +180,3 @@ class AssignedDevices:
 
     def _now(self) -> str:
         return rfc3339(self._clock.wall_ns())
-
-    def _spawn(self, work: Awaitable[None]) -> None:
-        task = asyncio.ensure_future(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.series import Series
 
 
 def remove(path: Path, copy: Path) -> None:
