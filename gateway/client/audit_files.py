@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import heapq
-import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
@@ -11,10 +10,11 @@ from typing import Final
 import msgspec
 
 from gateway.core.errors import GatewayError
+from gateway.disk.audit.reading import series_files
 from gateway.pipeline.translate.payload import rfc3339
 
 DIRECTORY: Final = "audit"
-_FILE: Final = re.compile(r"(traffic|documents|documents-terminal|patients)-\d{6,}\.jsonl")
+_STEMS: Final = frozenset({"traffic", "documents", "documents-terminal", "patients"})
 
 
 def audit_lines(state: Path, since: str) -> Iterator[tuple[str, bytes]]:
@@ -23,18 +23,17 @@ def audit_lines(state: Path, since: str) -> Iterator[tuple[str, bytes]]:
     `since`: files that were written last before that time are left out, not each line before it.
     """
     directory = state / DIRECTORY
-    series: dict[str, list[Path]] = {}
     try:
-        for path in sorted(directory.iterdir()):
-            if found := _FILE.fullmatch(path.name):
-                written = rfc3339(path.stat().st_mtime_ns) or ""  # nothing in it is newer
-                if written >= since:
-                    series.setdefault(found[1], []).append(path)
+        series = [
+            [path for path in paths if (rfc3339(path.stat().st_mtime_ns) or "") >= since]
+            for stem, paths in series_files(directory).items()
+            if stem in _STEMS
+        ]
     except PermissionError as error:
         raise GatewayError(f"{directory}: belongs to another user: try with sudo") from error
     except FileNotFoundError as error:
         raise GatewayError(f"{directory}: is not there: say where the state is with --state") from error
-    return heapq.merge(*(_lines(paths) for paths in series.values()))
+    return heapq.merge(*map(_lines, series))
 
 
 def _lines(paths: Sequence[Path]) -> Iterator[tuple[str, bytes]]:

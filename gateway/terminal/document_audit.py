@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -47,9 +48,7 @@ class TerminalDocuments:
         """
         if self._state is None:
             return
-        import msgspec
-
-        from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
+        from gateway.disk.audit.series import Series
         from gateway.disk.filesystem import RealFileSystem
         from gateway.pipeline.views.source import rfc3339
         from gateway.terminal.access_audit import audit_directory, who
@@ -66,12 +65,8 @@ class TerminalDocuments:
             "reason": reason,
         }
         line = {name: value for name, value in said.items() if value}
-        with audit_directory(self._state, STEM) as directory:
-            files = Series(
-                RealFileSystem(), directory, STEM, file_bytes_max=FILE_BYTES_MAX, files_max=FILES_MAX
-            )
-            try:
-                files.open(is_newest_enough=True)
-                files.append(msgspec.json.encode(line) + b"\n", sync=True)
-            finally:
-                files.close()
+        with (
+            audit_directory(self._state, STEM) as directory,
+            closing(Series(RealFileSystem(), directory, STEM)) as series,
+        ):
+            series.write(line, sync=True)

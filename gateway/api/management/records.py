@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime
-import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
@@ -15,12 +14,11 @@ from gateway.aio.threads import Worker
 from gateway.api.request import Answer, Request, answer
 from gateway.api.route import Route
 from gateway.core.role import Role
-from gateway.disk.audit.reading import newest_lines
+from gateway.disk.audit.reading import newest_lines, series_files
 from gateway.pipeline.plan.spreadsheet import csv_table
 from gateway.pipeline.status.recent_logs import LogLine, RecentLogs
 
 _LEVELS: Final = ("debug", "info", "warning", "error", "critical")
-_SERIES: Final = re.compile(r"([a-z-]+)-(\d{6,})\.jsonl")
 _LEFT_OUT: Final = frozenset({"bridges", "alarm-history", "traffic"})  # nobody did these
 
 
@@ -148,10 +146,9 @@ class Records:
 
     def _series(self) -> list[str]:
         try:
-            names = [match[1] for one in self._directory.iterdir() if (match := _SERIES.fullmatch(one.name))]
+            return sorted(series_files(self._directory).keys() - _LEFT_OUT)
         except FileNotFoundError:
             return []
-        return sorted(set(names) - _LEFT_OUT)
 
     def _entries(self, series: str) -> Iterator[AuditEntry]:
         for line in newest_lines(self._directory, series):

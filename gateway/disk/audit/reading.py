@@ -1,16 +1,32 @@
-"""Lines of the audit files, for people who look back."""
+"""Reads the audit files while another thread or process may append to them or delete the oldest. Blocks."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
 
+from gateway.disk.audit.series import FILE_NAME
 
-def newest_lines(directory: Path, series: str) -> Iterator[bytes]:
-    """Of one series, newest first. The last one may be torn, the oldest file may go. Blocks."""
-    for path in sorted(directory.glob(f"{series}-[0-9]*.jsonl"), reverse=True):
+
+def series_files(directory: Path) -> dict[str, list[Path]]:
+    """Return the files of every series by its stem, oldest first. Raises `OSError`."""
+    series: dict[str, list[Path]] = {}
+    for path in sorted(directory.iterdir()):
+        if match := FILE_NAME.fullmatch(path.name):
+            series.setdefault(match[1], []).append(path)
+    return series
+
+
+def newest_contents(directory: Path, stem: str) -> Iterator[bytes]:
+    """Yield the contents of each file of a series, newest first. A last line may be torn."""
+    for path in sorted(directory.glob(f"{stem}-[0-9]*.jsonl"), reverse=True):
         try:
-            data = path.read_bytes()
-        except FileNotFoundError:
+            yield path.read_bytes()
+        except FileNotFoundError:  # the oldest file has just been deleted
             continue
+
+
+def newest_lines(directory: Path, stem: str) -> Iterator[bytes]:
+    """Yield the lines of a series, newest first. The last line of a file may be torn."""
+    for data in newest_contents(directory, stem):
         yield from filter(None, reversed(data.split(b"\n")))

@@ -8,37 +8,51 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.filesystem import NO_ROOM, File, FileSystem
 
 FILE_BYTES_MAX: Final = 1 << 20
 FILES_MAX: Final = 8  # of each series
+FILE_NAME: Final = re.compile(r"(.+)-(\d{6,})\.jsonl")  # the stem of the series, and the number
 
 
 class Series:
-    """Numbered files of lines; the newest is appended to, the oldest goes when there are too many."""
+    """Numbered files of lines. The newest is appended to, and the oldest is deleted when there are too many.
+
+    Every method blocks, and all but `close` raise `StorageError`. One thread may use it at a time.
+    """
 
     def __init__(
-        self, files: FileSystem, directory: Path, stem: str, *, file_bytes_max: int, files_max: int
+        self,
+        files: FileSystem,
+        directory: Path,
+        stem: str,
+        *,
+        file_bytes_max: int = FILE_BYTES_MAX,
+        files_max: int = FILES_MAX,
     ) -> None:
         self._files = files
         self._directory = directory
         self._stem = stem
-        self._name = re.compile(rf"{re.escape(stem)}-(\d{{6,}})\.jsonl")
         self._file_bytes_max = file_bytes_max
         self._files_max = files_max
         self._number = 0
         self._file: File | None = None
         self._size = 0
+        self._was_opened = False
 
     def open(self, *, is_newest_enough: bool = False) -> tuple[list[bytes], list[str]]:
-        """Every whole line, oldest first, and what was wrong; a torn end of the newest file is cut.
+        """Create the directory, cut torn last lines, and return the whole lines and the problems found.
 
-        `is_newest_enough`: only the newest file is read.
+        Lines are oldest first. With `is_newest_enough`, only the newest file is read. The first `append`
+        does this by itself.
         """
         lines: list[bytes] = []
         problems: list[str] = []
         try:
+            self._files.make_directory(self._directory)
             numbers = self._numbers()[-1 if is_newest_enough else 0 :]
             for number in numbers:
                 path = self._path(number)
@@ -55,7 +69,8 @@ class Series:
                 else:
                     file.close()
         except OSError as error:
-            raise storage_error(self._directory, error) from error
+            raise _storage_error(self._directory, error) from error
+        self._was_opened = True
         return lines, problems
 
     def older_lines(self) -> Iterator[bytes]:
@@ -66,13 +81,19 @@ class Series:
                     data = file.pread(file.size(), 0)
                 yield from reversed(data.split(b"\n")[:-1])
         except OSError as error:
-            raise storage_error(self._directory, error) from error
+            raise _storage_error(self._directory, error) from error
+
+    def write(self, *records: object, sync: bool) -> None:
+        """Append each record as a line of JSON, as `append` does."""
+        self.append(b"".join([msgspec.json.encode(record) + b"\n" for record in records]), sync=sync)
 
     def append(self, line: bytes, *, sync: bool) -> None:
         """One line, durable when `sync`. Raises `StorageError`; the line may then still stand in the file.
 
         If another program has removed, renamed, replaced or truncated the open file, a new one is started.
         """
+        if not self._was_opened:
+            self.open(is_newest_enough=True)
         try:
             file = self._file
             if file is None or self._size + len(line) > self._file_bytes_max or file.size() != self._size:
@@ -87,7 +108,7 @@ class Series:
             self._size += len(line)
         except OSError as error:
             self._give_up_file()
-            raise storage_error(self._directory, error) from error
+            raise _storage_error(self._directory, error) from error
 
     def _has_size_by_name(self, size: int) -> bool:
         """Return whether a reader who opens the newest file by its name finds that many bytes."""
@@ -105,7 +126,7 @@ class Series:
             if error.errno not in NO_ROOM:
                 raise
             file.truncate(self._size)
-            raise storage_error(self._directory, error) from error
+            raise _storage_error(self._directory, error) from error
 
     def sync(self) -> None:
         """Everything appended is durable."""
@@ -114,7 +135,7 @@ class Series:
                 self._file.fdatasync()
             except OSError as error:
                 self._give_up_file()
-                raise storage_error(self._directory, error) from error
+                raise _storage_error(self._directory, error) from error
 
     def close(self) -> None:
         """Give the file back."""
@@ -146,14 +167,13 @@ class Series:
                 pass  # the error that brought us here is the one that is raised
 
     def _numbers(self) -> list[int]:
-        names = (self._name.fullmatch(name) for name in self._files.listdir(self._directory))
-        return sorted(int(match[1]) for match in names if match)
+        names = map(FILE_NAME.fullmatch, self._files.listdir(self._directory))
+        return sorted(int(match[2]) for match in names if match and match[1] == self._stem)
 
     def _path(self, number: int) -> Path:
         return self._directory / f"{self._stem}-{number:06d}.jsonl"
 
 
-def storage_error(directory: Path, error: OSError) -> StorageError:
-    """Return the error to raise when an audit file in `directory` cannot be written."""
+def _storage_error(directory: Path, error: OSError) -> StorageError:
     kind = StorageFull if error.errno in NO_ROOM else StorageError
     return kind(f"the audit file in {directory} cannot be written: {error.strerror or error}")

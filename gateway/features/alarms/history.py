@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -13,7 +14,7 @@ import msgspec
 from gateway.core.alarms import AlarmPriority, AlarmState, AlarmValue
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import StorageError
-from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
+from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 
 _log = logging.getLogger("gateway.alarms")
@@ -48,7 +49,7 @@ class AlarmHistory:
         self._directory: Final = state / "audit"
         self._waiting: Final[deque[AlarmChange]] = deque()
         self._dropped = 0
-        self._series: Series | None = None
+        self._series: Final = Series(filesystem, self._directory, _STEM)
 
     def add(self, state: AlarmState) -> None:
         """It became active, or is over."""
@@ -78,20 +79,15 @@ class AlarmHistory:
         if not lines:
             return
         try:
-            self._opened().append(b"".join([msgspec.json.encode(one) + b"\n" for one in lines]), sync=False)
+            self._series.write(*lines, sync=False)
         except StorageError as error:
             _log.warning("changes of alarms are missing in their history", extra={"reason": str(error)})
 
     def read(self, since_ms: int) -> Iterator[AlarmChange]:
         """Oldest first. Blocks. Raises `StorageError`."""
         self.write()
-        series = Series(
-            self._filesystem, self._directory, _STEM, file_bytes_max=FILE_BYTES_MAX, files_max=FILES_MAX
-        )
-        try:
+        with closing(Series(self._filesystem, self._directory, _STEM)) as series:
             lines, _ = series.open()
-        finally:
-            series.close()
         decode = msgspec.json.Decoder(AlarmChange).decode
         for line in lines:
             try:
@@ -108,20 +104,7 @@ class AlarmHistory:
     def close(self) -> None:
         """Write what waits, and give the file back. Blocks."""
         self.write()
-        if self._series is not None:
-            self._series.close()
-
-    def _opened(self) -> Series:
-        if self._series is None:
-            try:
-                self._filesystem.make_directory(self._directory)
-            except OSError as error:
-                raise StorageError(f"{self._directory}: cannot be made: {error.strerror or error}") from error
-            self._series = Series(
-                self._filesystem, self._directory, _STEM, file_bytes_max=FILE_BYTES_MAX, files_max=FILES_MAX
-            )
-            self._series.open(is_newest_enough=True)
-        return self._series
+        self._series.close()
 
 
 _STEM: Final = "alarm-history"

@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.core.alarms import AlarmState
 from gateway.core.errors import StorageError
-from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
+from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile
 from gateway.features.alarms.reported import SavedFault
@@ -42,13 +42,8 @@ class AlarmStorage:
     """In the state directory."""
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
-        self._filesystem: Final = filesystem
-        self._directory: Final = state / "audit"
         self._file: Final = WholeFile(filesystem, state / FILE)
-        self._audit: Final = Series(
-            filesystem, self._directory, "alarms", file_bytes_max=FILE_BYTES_MAX, files_max=FILES_MAX
-        )
-        self._is_open = False
+        self._audit: Final = Series(filesystem, state / "audit", "alarms")
 
     def read(self) -> SavedAlarms:
         """What was saved last. Raises `StorageError`."""
@@ -63,24 +58,15 @@ class AlarmStorage:
     def save_actions(self, lines: Iterable[AlarmLine], saved: SavedAlarms) -> None:
         """First who did what, then what follows from it. Raises `StorageError`: then nothing was done."""
         lines = tuple(lines)
-        self._write(lines)
+        self._audit.write(*lines, sync=True)
         try:
             self.save(saved)
         except StorageError:
-            self._write(
-                [msgspec.structs.replace(one, did=f"not {one.did}: it could not be kept") for one in lines]
-            )
+            undone = [
+                msgspec.structs.replace(line, did=f"not {line.did}: it could not be kept") for line in lines
+            ]
+            self._audit.write(*undone, sync=True)
             raise
-
-    def _write(self, lines: Iterable[AlarmLine]) -> None:
-        if not self._is_open:
-            try:
-                self._filesystem.make_directory(self._directory)
-            except OSError as error:
-                raise StorageError(f"{self._directory}: cannot be made: {error.strerror or error}") from error
-            self._audit.open()
-            self._is_open = True
-        self._audit.append(b"".join([msgspec.json.encode(one) + b"\n" for one in lines]), sync=True)
 
     def close(self) -> None:
         """Give the audit file back."""

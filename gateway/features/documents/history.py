@@ -13,6 +13,7 @@ from gateway.aio.threads import Worker
 from gateway.api.request import Answer, Refused, Request, answer
 from gateway.api.route import Route
 from gateway.core.role import Role
+from gateway.disk.audit.reading import newest_contents
 
 LINES_MAX: Final = 1000
 _SERIES: Final = ("traffic", "documents")
@@ -72,11 +73,7 @@ class DocumentHistory:
     def _events(self, series: str, identity: str) -> Iterator[DocumentEvent]:
         """Files, newest first, are searched as a whole: most of them have nothing about it."""
         wanted = f'"{identity}"'.encode()
-        for path in sorted(self._directory.glob(f"{series}-[0-9]*.jsonl"), reverse=True):
-            try:
-                data = path.read_bytes()
-            except FileNotFoundError:  # the oldest one has just been deleted
-                continue
+        for data in newest_contents(self._directory, series):
             if wanted not in data:
                 continue
             lines = [line for line in data.split(b"\n") if wanted in line]

@@ -9,7 +9,7 @@ import msgspec
 
 from gateway.core.clock import Clock
 from gateway.core.tasks import RunInThread
-from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
+from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.features.documents.api import ContentRequest, DocumentRequest
 from gateway.features.documents.records import id_text
@@ -47,22 +47,13 @@ class DocumentAudit:
         clock: Clock,
         run_in_thread: RunInThread,
     ) -> None:
-        self._filesystem: Final = filesystem
-        self._directory: Final = state / "audit"
         self._clock: Final = clock
         self._run_in_thread: Final = run_in_thread
-        self._series: Final = Series(
-            filesystem, self._directory, "documents", file_bytes_max=FILE_BYTES_MAX, files_max=FILES_MAX
-        )
+        self._series: Final = Series(filesystem, state / "audit", "documents")
 
     async def open(self) -> None:
         """Raises `StorageError`."""
-
-        def open_series() -> None:
-            self._filesystem.make_directory(self._directory)
-            self._series.open()
-
-        await self._run_in_thread(open_series)
+        await self._run_in_thread(self._series.open)
 
     async def write(
         self,
@@ -116,8 +107,7 @@ class DocumentAudit:
         )
 
     async def _append(self, line: DocumentLine) -> None:
-        data = msgspec.json.encode(line) + b"\n"
-        await self._run_in_thread(lambda: self._series.append(data, sync=True))
+        await self._run_in_thread(lambda: self._series.write(line, sync=True))
 
     def close(self) -> None:
         """Give the file back."""

@@ -46,11 +46,9 @@ class AuditTrail:
     """Implements `DocumentTrail`, for any thread; the rest is for the event loop."""
 
     def __init__(self, filesystem: FileSystem, state: Path, *, clock: Clock) -> None:
-        self._filesystem: Final = filesystem
-        self._directory: Final = state / "audit"
         self._clock: Final = clock
         self._series: Final = Series(
-            filesystem, self._directory, STEM, file_bytes_max=FILE_BYTES_MAX, files_max=FILES_MAX
+            filesystem, state / "audit", STEM, file_bytes_max=FILE_BYTES_MAX, files_max=FILES_MAX
         )
         self._reserve: Final = DiskReserve(filesystem, state / AUDIT_RESERVE)
         self._waiting: Final[deque[tuple[int, dict[str, Any]]]] = deque()
@@ -66,7 +64,6 @@ class AuditTrail:
         end = store.journal.end(LANE)
 
         def catch_up() -> None:
-            self._filesystem.make_directory(self._directory)
             newest, _ = self._series.open(is_newest_enough=True)
             last = _last(chain(reversed(newest), self._series.older_lines()))
             for stored in service.documents(after=last) if last else ():

@@ -11,7 +11,7 @@ import msgspec
 
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Value
-from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series, storage_error
+from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.translate.payload import rfc3339
 
@@ -91,8 +91,6 @@ class Audit:
         files_max: int = FILES_MAX,
     ) -> None:
         self._lock = threading.Lock()
-        self._files = files
-        self._directory = directory
         self._commands = Series(
             files, directory, "commands", file_bytes_max=file_bytes_max, files_max=files_max
         )
@@ -112,10 +110,6 @@ class Audit:
         With `unknown`, or with `rejected` where it waited for its turn.
         """
         with self._lock:
-            try:
-                self._files.make_directory(self._directory)
-            except OSError as error:
-                raise storage_error(self._directory, error) from error
             taken, problems = _known(self._commands.open())
             refused, more = _known(self._refusals.open())
             torn = [*self._bridges.open()[1], *self._people.open()[1]]
@@ -160,7 +154,7 @@ class Audit:
     def intervene(self, line: InterventionLine) -> None:
         """What somebody does to a tag. Durable when it returns: only now may it hold."""
         with self._lock:
-            self._people.append(_encode(line) + b"\n", sync=True)
+            self._people.write(line, sync=True)
 
     def close(self) -> None:
         """Give the files back."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -12,7 +13,7 @@ import msgspec
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
-from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
+from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.delivery.refused import ORPHAN_ADVICE, RefusedMessages
 from gateway.pipeline.views.refused import RefusedDone, RefusedList, RefusedRequest, RefusedTopicView
@@ -133,22 +134,8 @@ class RefusedRequests:
         line = {"time": rfc3339(self._clock.wall_ns()), **fields, "outcome": outcome, **results}
 
         def write() -> None:
-            try:
-                self._filesystem.make_directory(self._directory)
-            except OSError as error:
-                raise StorageError(f"{self._directory}: {error.strerror or error}") from error
-            series = Series(
-                self._filesystem,
-                self._directory,
-                "uplinks",
-                file_bytes_max=FILE_BYTES_MAX,
-                files_max=FILES_MAX,
-            )
-            try:
-                series.open(is_newest_enough=True)
-                series.append(msgspec.json.encode(line) + b"\n", sync=True)
-            finally:
-                series.close()
+            with closing(Series(self._filesystem, self._directory, "uplinks")) as series:
+                series.write(line, sync=True)
 
         await self._run_in_thread(write)
 

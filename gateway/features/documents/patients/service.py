@@ -15,7 +15,7 @@ from gateway.core.document import DocumentKind
 from gateway.core.errors import StorageError
 from gateway.core.patients import Patient, TellsAdmissions
 from gateway.core.tasks import RunInThread
-from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
+from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.features.documents.patients.api import DeviceList, DeviceView, PatientRequest
 from gateway.features.documents.patients.register import PatientRegister
@@ -62,11 +62,7 @@ class AssignedDevices:
             await self._run_in_thread(lambda: self._open(section))
 
     def _open(self, section: PatientsSection) -> None:
-        directory = self._state / "audit"
-        self._filesystem.make_directory(directory)
-        audit = Series(
-            self._filesystem, directory, "patients", file_bytes_max=FILE_BYTES_MAX, files_max=FILES_MAX
-        )
+        audit = Series(self._filesystem, self._state / "audit", "patients")
         audit.open()
         self._audit = audit
         kinds = (one for one in self._types.values() if isinstance(one, TellsAdmissions))
@@ -174,9 +170,9 @@ class AssignedDevices:
         return known[0] if known else Patient(number=request.number, authority=request.authority)
 
     async def _write(self, line: PatientLine) -> None:
-        audit, data = self._audit, msgspec.json.encode(line) + b"\n"
+        audit = self._audit
         if audit is not None:
-            await self._run_in_thread(lambda: audit.append(data, sync=True))
+            await self._run_in_thread(lambda: audit.write(line, sync=True))
 
     def _now(self) -> str:
         return rfc3339(self._clock.wall_ns())
