@@ -6,13 +6,19 @@ it again. Each program has a token: `Authorization: Bearer TOKEN`. Web pages of 
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final, Protocol
-from urllib.parse import parse_qs, unquote, urlsplit
+from urllib.parse import parse_qs, urlsplit
 
-import msgspec
-
-from gateway.api.answers import Pending, Response, refusal
+from gateway.api.handlers import (
+    not_allowed,
+    not_served,
+    settle,
+)
+from gateway.api.request import Answer, Listener, Refused, Request
+from gateway.api.route import ANYBODY, Fallback, Route
 from gateway.core.command import CommandResult, Outcome
 from gateway.pipeline.translate.command import PAYLOAD_BYTES_MAX, build_reply
 
@@ -27,16 +33,6 @@ _CODES: Final = {
     Outcome.EXPIRED: 409,
     Outcome.UNKNOWN: 504,
 }
-
-
-class CommandRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """A request for `PATH`, or below it."""
-
-    method: str
-    target: str  # path and query
-    fields: Mapping[bytes, str]  # of the header, by name in lower case
-    body: bytes
-    peer: str  # address of the client
 
 
 class CommandSource(Protocol):
@@ -72,99 +68,105 @@ class CommandSource(Protocol):
         ...
 
 
-class CommandRoute:
-    """Answers requests for `PATH`."""
+class CommandResource:
+    """The routes of `PATH`. They need no login, because they check the token of a program themselves."""
 
     def __init__(self, source: CommandSource) -> None:
         self._source: Final = source
 
-    def answer(self, request: CommandRequest) -> Response | Pending:
-        """Never raises for what somebody sends."""
+    def routes(self) -> tuple[Route | Fallback, ...]:
+        """Return the routes."""
+        route = partial(
+            Route, role=ANYBODY, served=Listener.HTTP, allows_head=False, body_bytes_max=BODY_BYTES_MAX
+        )
+        return (
+            route(method="GET", path="/commands", handle=self._show, summary="The result of a command."),
+            route(method="POST", path="/commands/{target*}", handle=self._execute, summary="Set a tag."),
+            Fallback(PATH, self._explain),
+        )
+
+    def _explain(self, request: Request) -> Refused:
+        if request.listener is Listener.SOCKET:
+            return not_served(request)
+        where = f"{PATH}/DEVICE/TAG sets a tag with POST, {PATH}?id=ID shows a command with GET"
+        method = "POST" if request.path.removeprefix(PATH).removeprefix("/") else "GET"
+        return self._objection(request) or not_allowed(f"found {request.method}: {where}", method)
+
+    def _objection(self, request: Request) -> Refused | None:
         if not self._source.has_callers():
             expected = "`http: commands` in the configuration names the programs that may send them"
-            return refusal(404, f"no commands are taken over HTTP: {expected}")
-        if (objection := _objection_to_page(request.fields)) is not None:
-            return objection
-        path, _, query = request.target.partition("?")
-        target = unquote(path.removeprefix(PATH)).removeprefix("/")
-        method = "POST" if target else "GET"
-        if request.method != method:
-            where = f"{PATH}/DEVICE/TAG sets a tag with POST, {PATH}?id=ID shows a command with GET"
-            return refusal(405, f"found {request.method}: {where}", ("Allow", method))
-        if method == "POST" and (objection := _objection_to_type(request.fields)) is not None:
-            return objection
-        caller = self._source.caller_of(_token(request.fields))
+            return Refused(404, f"no commands are taken over HTTP: {expected}")
+        return _objection_to_page(request.headers)
+
+    def _show(self, request: Request) -> Answer:
+        if objection := self._objection(request):
+            raise objection
+        caller = self._source.caller_of(_token(request.headers))
         if caller is None:
-            return self._forbidden(target, request.peer)
-        if method == "GET":
-            return self._known(caller, query)
-        if query:
-            return refusal(400, "found parameters in the address, expected the command in the body")
-        return self._carried_out(caller, target, request.body)
-
-    def _forbidden(self, target: str, peer: str) -> Response | Pending:
-        said = refusal(
-            401,
-            "expected the header `Authorization: Bearer TOKEN`, with the token of a program that"
-            " `http: commands` names",
-            ("WWW-Authenticate", 'Bearer realm="edge-gateway"'),
-        )
-        if not target:  # a question, and no command
-            return said
-        pending = Pending(is_brief=True)
-        self._source.forbid(target, peer, done=lambda: pending.answer(said))
-        return pending
-
-    def _known(self, caller: str, query: str) -> Response:
-        fields = parse_qs(query, keep_blank_values=True)
+            raise _unauthorized()
+        fields = parse_qs(request.query, keep_blank_values=True)
         if list(fields) != ["id"] or len(fields["id"]) != 1:
-            return refusal(400, f"expected the id of a command: {PATH}?id=ID")
+            raise Refused(400, f"expected the id of a command: {PATH}?id=ID")
         result = self._source.known(caller, fields["id"][0])
         if result is None:
-            return refusal(404, f"no command of {caller} with this id is remembered")
-        return Response(200, build_reply(result, now_ns=self._source.wall_ns()))
+            raise Refused(404, f"no command of {caller} with this id is remembered")
+        return Answer(200, build_reply(result, now_ns=self._source.wall_ns()))
 
-    def _carried_out(self, caller: str, target: str, payload: bytes) -> Pending:
-        pending = Pending(is_brief=True)
+    def _execute(self, request: Request) -> asyncio.Future[Answer]:
+        target = request.variables["target"]
+        if not target:
+            raise self._explain(request)
+        if objection := self._objection(request) or _objection_to_type(request.headers):
+            raise objection
+        future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+        caller = self._source.caller_of(_token(request.headers))
+        if caller is None:
+            self._source.forbid(target, request.caller.peer, done=lambda: settle(future, _unauthorized()))
+            return future
+        if request.query:
+            raise Refused(400, "found parameters in the address, expected the command in the body")
 
         def done(code: int | None, result: CommandResult) -> None:
             body = build_reply(result, now_ns=self._source.wall_ns())
-            pending.answer(Response(code or _CODES[result.outcome], body))
+            settle(future, Answer(code or _CODES[result.outcome], body))
 
-        self._source.execute(caller, target, payload, done=done)
-        return pending
-
-
-def is_for_commands(target: bytes) -> bool:
-    """Whether a request is one for `CommandRoute`."""
-    path = target.partition(b"?")[0].decode("latin-1")
-    return path == PATH or path.startswith(f"{PATH}/")
+        self._source.execute(caller, target, request.body, done=done)
+        return future
 
 
-def _objection_to_page(fields: Mapping[bytes, str]) -> Response | None:
+def _unauthorized() -> Refused:
+    return Refused(
+        401,
+        "expected the header `Authorization: Bearer TOKEN`, with the token of a program that"
+        " `http: commands` names",
+        headers=(("WWW-Authenticate", 'Bearer realm="edge-gateway"'),),
+    )
+
+
+def _objection_to_page(fields: Mapping[str, str]) -> Refused | None:
     """A browser says which page a request comes from: only one of this address may send commands."""
-    origin, site = fields.get(b"origin"), fields.get(b"sec-fetch-site", "none")
+    origin, site = fields.get("origin"), fields.get("sec-fetch-site", "none")
     is_foreign = site not in {"none", "same-origin"}
     if origin is not None:
         try:
             is_foreign |= (
-                urlsplit(origin).netloc.lower() != fields.get(b"host", "").lower() or origin == "null"
+                urlsplit(origin).netloc.lower() != fields.get("host", "").lower() or origin == "null"
             )
         except ValueError:
             is_foreign = True
-    return refusal(403, "web pages of another address may not send commands") if is_foreign else None
+    return Refused(403, "web pages of another address may not send commands") if is_foreign else None
 
 
-def _objection_to_type(fields: Mapping[bytes, str]) -> Response | None:
+def _objection_to_type(fields: Mapping[str, str]) -> Refused | None:
     """Forms of web pages cannot send JSON by this name."""
-    found = fields.get(b"content-type", "")
+    found = fields.get("content-type", "")
     if found.partition(";")[0].strip().lower() == _JSON:
         return None
-    return refusal(
+    return Refused(
         415, f"found Content-Type {found!r}, expected {_JSON}" if found else f"expected Content-Type: {_JSON}"
     )
 
 
-def _token(fields: Mapping[bytes, str]) -> bytes:
-    scheme, _, token = fields.get(b"authorization", "").partition(" ")
+def _token(fields: Mapping[str, str]) -> bytes:
+    scheme, _, token = fields.get("authorization", "").partition(" ")
     return token.strip().encode("latin-1") if scheme.lower() == "bearer" else b""

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from gateway.aio.threads import Worker
-from gateway.api.answers import FileBody
+from gateway.api.request import FileBody
 
 PIECE_BYTES: Final = 1 << 18
 

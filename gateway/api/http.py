@@ -1,27 +1,21 @@
-"""The HTTP service of a running gateway: health, metrics, points, status, history, frames, ways, commands."""
+"""The listeners of the HTTP service and of the control socket."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from gateway.aio.control_socket import open_control_socket
 from gateway.aio.threads import Worker
-from gateway.api.commands import CommandRoute, CommandSource
 from gateway.api.hosts import is_loopback
 from gateway.api.http_connection import CONNECTIONS_MAX, HttpConnection
-from gateway.api.routes import Others, Routes, nobody
+from gateway.api.v1_router import V1Router
 from gateway.core.admission import ConnectionTable
 from gateway.core.bounded import Bound, Level
 from gateway.core.components import ListenerLoad
-from gateway.features.explain.api import ExplainSource
-from gateway.pipeline.views.history import HistorySource
-from gateway.pipeline.views.interventions import OperatorSource
-from gateway.pipeline.views.source import StatusSource
 
 _log = logging.getLogger("gateway.api")
 
@@ -39,28 +33,11 @@ class HttpServer:
     """Listens on one address. `start` binds, `close` ends every connection."""
 
     def __init__(
-        self,
-        source: StatusSource,
-        *,
-        host: str,
-        port: int,
-        history: HistorySource | None = None,
-        explain: ExplainSource | None = None,
-        operators: OperatorSource | None = None,
-        control: Path | None = None,
-        commands: CommandSource | None = None,
-        others: Others = nobody,
-        time_zone: Callable[[], str | None] = lambda: None,
+        self, router: V1Router, worker: Worker, *, host: str, port: int, control: Path | None = None
     ) -> None:
-        """`control`: the socket by which `operators` are asked to change things.
-
-        `others(method, path, query, who)` are asked first. `time_zone()`: the site's, for the history.
-        """
-        self._worker: Final = Worker("http")
-        self._routes: Final = Routes(
-            source, history, explain, operators, worker=self._worker, others=others, time_zone=time_zone
-        )
-        self._commands: Final = None if commands is None else CommandRoute(commands)
+        """`worker` reads files for responses, and closes with the server. `control`: the control socket."""
+        self._router: Final = router
+        self._worker: Final = worker
         self._host: Final = host
         self._port: Final = port
         self._control_path: Final = control
@@ -134,13 +111,12 @@ class HttpServer:
         connections = self._control_connections if is_control else self._connections
         table = self._control_table if is_control else self._table
         return HttpConnection(
-            self._routes,
+            self._router,
             connections,
             self._worker,
             table=table,
             is_loopback=not is_control and is_loopback(self._host),
             is_control=is_control,
-            commands=None if is_control else self._commands,
         )
 
 

@@ -1,28 +1,29 @@
 """One connection to the HTTP service: moves bytes, runs the timeouts and enforces the limits.
 
-It creates no tasks. A request is answered in the callback that completes it or, if the response needs the
-disk or a thread, in the callback that delivers the result.
+It creates no tasks. A request is answered in the callback that completes it or, if its route must wait, in
+the callback that delivers the result.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from typing import Final
+from urllib.parse import urlsplit
 
 from gateway.aio.control_socket import user_behind
 from gateway.aio.http.server_session import BadRequest, Event, RequestHead, ServerSession
 from gateway.aio.pacing import SLICE_NS
 from gateway.aio.threads import Worker
-from gateway.api.answers import Pending, Response, Upload, refusal
-from gateway.api.commands import BODY_BYTES_MAX as COMMAND_BYTES_MAX
-from gateway.api.commands import CommandRequest, CommandRoute, is_for_commands
 from gateway.api.file_sender import FileSender
 from gateway.api.hosts import is_local_name, is_loopback
+from gateway.api.request import Answer, Caller, Listener, Refused, Request
 from gateway.api.request_body import RequestBody
-from gateway.api.routes import Routes
-from gateway.cluster.api import takes_upload
+from gateway.api.route import Upload
+from gateway.api.v1_router import Pending, V1Router
 from gateway.core.admission import ConnectionTable, Phase
+from gateway.core.role import Role
 
 # Limit (Status API): Connections, and as many again on the control socket.
 # Beyond: An idle one is closed, first one that sent no request. If all are busy, the new one gets 503.
@@ -36,6 +37,7 @@ FORM_BYTES_MAX: Final = 4 << 20  # over the socket in the state: a value of 1 MB
 HEADER_TIMEOUT_S: Final = 5.0  # from a request's first byte to the end of its header, however it trickles
 IDLE_TIMEOUT_S: Final = 30.0  # between requests, and for a peer that does not take its answer
 WRITE_HIGH_BYTES: Final = 256 * 1024  # above it no further request of this connection is answered
+_BODY_FIELDS: Final = frozenset({"content-length", "transfer-encoding"})
 
 
 class HttpConnection(asyncio.Protocol):
@@ -43,18 +45,16 @@ class HttpConnection(asyncio.Protocol):
 
     def __init__(
         self,
-        routes: Routes,
+        router: V1Router,
         connections: set[HttpConnection],
         worker: Worker,
         *,
         table: ConnectionTable[HttpConnection],
         is_loopback: bool,
         is_control: bool = False,
-        commands: CommandRoute | None = None,
     ) -> None:
         self._is_control = is_control
-        self._commands = commands
-        self._routes = routes
+        self._router = router
         self._worker = worker
         self._connections = connections
         self._table = table
@@ -70,6 +70,7 @@ class HttpConnection(asyncio.Protocol):
         self._upload: Upload | None = None  # of the request whose body comes now
         self._is_held = False  # reading waits for an upload, or for the next turn of the loop
         self._sender: FileSender | None = None
+        self._client: tuple[Listener, Caller] | None = None  # from the first request on
 
     # asyncio.Protocol
 
@@ -85,7 +86,7 @@ class HttpConnection(asyncio.Protocol):
         if decision.refusal:
             self._connections.discard(self)  # it is on its way out and must not hold a place
             self._give_up(
-                refusal(503, f"{CONNECTIONS_MAX} connections are open, try again", ("Retry-After", "1"))
+                _error(503, f"{CONNECTIONS_MAX} connections are open, try again", ("Retry-After", "1"))
             )
 
     def data_received(self, data: bytes) -> None:
@@ -131,7 +132,7 @@ class HttpConnection(asyncio.Protocol):
         if self._sender is not None:
             self._sender.end()
         if self._upload is not None:
-            self._upload.give_up()
+            self._upload.abort()
         if self._pending is not None:
             self._pending.give_up()
         if self._timer is not None:
@@ -178,14 +179,14 @@ class HttpConnection(asyncio.Protocol):
             try:
                 event = self._http.next_event()
             except BadRequest as error:
-                self._give_up(refusal(error.status, str(error)))
+                self._give_up(_error(error.status, str(error)))
                 return
             if event is None:
                 return
             if event is Event.HEAD:
                 request = self._http.request
                 if _header_size(request) > HEADER_BYTES_MAX:  # the session limits only an incomplete head
-                    self._give_up(refusal(431, f"header above {HEADER_BYTES_MAX} bytes"))
+                    self._give_up(_error(431, f"header above {HEADER_BYTES_MAX} bytes"))
                     return
                 if (evicted := self._table.validate(self, time.monotonic_ns())) is not None:
                     evicted.close()
@@ -194,30 +195,17 @@ class HttpConnection(asyncio.Protocol):
                 if self._upload is not None:
                     self._take_piece(self._upload, self._http.take_body())
                 elif not self._body.add(self._http.take_body()):
-                    self._give_up(refusal(413, self._body.fault))
+                    self._give_up(_error(413, self._body.fault))
                     return
             elif event is Event.END:
                 if self._upload is not None:
                     upload, self._upload = self._upload, None
-                    self._wait(upload)
-                    upload.end()
+                    self._wait(self._router.finish_upload(upload, self._request(self._http.request)))
                 else:
                     self._reply()
             else:
                 self.close()
                 return
-
-    def _begin_upload(self, request: RequestHead) -> Response | None:
-        """Why it is refused; else its body is taken piece by piece."""
-        assert self._transport is not None
-        who = user_behind(self._transport)
-        upload = self._routes.answer(request.method.encode(), request.target.encode(), "", who=who)
-        if not isinstance(upload, Upload):
-            return upload if isinstance(upload, Response) else refusal(405, "a body is not taken here")
-        refused = upload.begin(request.headers.get("content-type", ""), request.content_length)
-        if refused is None:
-            self._upload = upload
-        return refused
 
     def _take_piece(self, upload: Upload, data: bytes) -> None:
         self._is_in_header = False
@@ -226,52 +214,66 @@ class HttpConnection(asyncio.Protocol):
         if self._is_held and self._transport is not None:
             self._transport.pause_reading()
 
-    def _expect_body(self, request: RequestHead) -> None:
-        target = request.target.encode()
-        if self._is_control and takes_upload(request.method.encode(), target):
-            refused = self._begin_upload(request)
-            if refused is not None:
-                self._give_up(refused)
+    def _expect_body(self, head: RequestHead) -> None:
+        limit, is_upload = 0, False
+        if head.method != "GET" or not _BODY_FIELDS.isdisjoint(head.headers):
+            with contextlib.suppress(ValueError):  # `_reply` reports a bad target
+                request = self._request(head)
+                limit, is_upload = self._router.expects(request)
+        if is_upload:
+            upload = self._router.begin_upload(request)
+            if isinstance(upload, Answer):
+                self._give_up(upload)
                 return
-        is_command = self._commands is not None and is_for_commands(target)
-        self._body.begin(FORM_BYTES_MAX if self._is_control else COMMAND_BYTES_MAX if is_command else 0)
+            self._upload = upload
+        self._body.begin(FORM_BYTES_MAX if self._is_control else limit)
         if self._body.limit and self._http.expects_continue and self._transport:
             self._transport.write(self._http.send_continue())
 
+    def _request(self, head: RequestHead, body: bytes = b"") -> Request:
+        """Raises `ValueError` for a target that is not a path."""
+        target = head.target
+        if body and self._is_control:  # a web form
+            target, body = target + ("&" if "?" in target else "?") + body.decode("ascii"), b""
+        url, headers = urlsplit(target), head.headers
+        listener, caller = self._client = self._client or self._identify()
+        return Request(
+            caller=caller,
+            method=head.method,
+            path=url.path,
+            listener=listener,
+            query=url.query,
+            body=body,
+            content_type=headers.get("content-type", ""),
+            headers=headers,
+        )
+
+    def _identify(self) -> tuple[Listener, Caller]:
+        assert self._transport is not None
+        if self._is_control:
+            return Listener.SOCKET, Caller(name=user_behind(self._transport), role=Role.ADMINISTRATOR)
+        peer = self._peer()
+        return Listener.LOOPBACK if is_loopback(peer) else Listener.NETWORK, Caller(peer=peer)
+
     def _reply(self) -> None:
-        request = self._http.request
-        target, body = request.target.encode(), self._body.take()
-        if body and self._is_control:
-            target += (b"&" if b"?" in target else b"?") + body
-        fields = {name.encode(): value for name, value in request.fields}
-        host = fields.get(b"host", "")
-        response: Response | Pending
-        if self._body.fault:
-            response = refusal(413, self._body.fault)
-        elif self._is_loopback and host and not is_local_name(host):
-            # A web page whose name was rebound to 127.0.0.1 must not read the plant through a browser.
-            response = refusal(421, f"host {host!r} is not this service, expected localhost or an IP address")
-        elif self._commands is not None and is_for_commands(target):
-            response = self._commands.answer(
-                CommandRequest(
-                    method=request.method,
-                    target=target.decode("latin-1"),
-                    fields=fields,
-                    body=body,
-                    peer=self._peer(),
-                )
-            )
-        else:
-            accept = fields.get(b"accept", "")
-            who = user_behind(self._transport) if self._is_control and self._transport is not None else ""
-            is_local = self._is_control or is_loopback(self._peer())
-            response = self._routes.answer(
-                request.method.encode(), target, accept, is_local=is_local, who=who
-            )
+        response = self._response(self._http.request, self._body.take())
         if isinstance(response, Pending):
             self._wait(response)
         else:
             self._finish(response)
+
+    def _response(self, head: RequestHead, body: bytes) -> Answer | Pending:
+        if self._body.fault:
+            return _error(413, self._body.fault)
+        host = head.headers.get("host", "")
+        if self._is_loopback and host and not is_local_name(host):
+            # A web page whose name was rebound to 127.0.0.1 must not read the plant through a browser.
+            return _error(421, f"host {host!r} is not this service, expected localhost or an IP address")
+        try:
+            request = self._request(head, body)
+        except ValueError:
+            return _error(400, "the request target is not a path")
+        return self._router.answer(request)
 
     def _wait(self, pending: Pending) -> None:
         """No more is read of this connection until it is answered; whoever answers keeps the time."""
@@ -279,7 +281,7 @@ class HttpConnection(asyncio.Protocol):
         if self._timer is not None:
             self._timer.cancel()
 
-        def send(response: Response) -> None:
+        def send(response: Answer) -> None:
             self._pending = None
             if self._transport is not None:
                 self._finish(response)
@@ -287,7 +289,7 @@ class HttpConnection(asyncio.Protocol):
 
         pending.then(send)
 
-    def _finish(self, response: Response) -> None:
+    def _finish(self, response: Answer) -> None:
         self._send(response)
         if self._sender is None:
             self._end_answer()
@@ -308,7 +310,7 @@ class HttpConnection(asyncio.Protocol):
         peer = self._transport.get_extra_info("peername") if self._transport is not None else None
         return str(peer[0]) if peer else ""  # a Unix socket has no peer address
 
-    def _send(self, response: Response, *, is_last: bool = False) -> None:
+    def _send(self, response: Answer, *, is_last: bool = False) -> None:
         headers = [
             ("Content-Type", response.content_type),
             ("Content-Length", str(len(response.body) if response.file is None else response.file.size)),
@@ -345,7 +347,7 @@ class HttpConnection(asyncio.Protocol):
         self._end_answer()
         self._work()
 
-    def _give_up(self, response: Response) -> None:
+    def _give_up(self, response: Answer) -> None:
         """Say why, and close: what follows on this connection cannot be trusted."""
         if self._http.can_respond:
             self._send(response, is_last=True)
@@ -360,7 +362,7 @@ class HttpConnection(asyncio.Protocol):
         if self._transport is None:
             return
         if self._is_in_header and not self._is_paused:
-            self._give_up(refusal(408, f"the request was not complete within {HEADER_TIMEOUT_S:g} s"))
+            self._give_up(_error(408, f"the request was not complete within {HEADER_TIMEOUT_S:g} s"))
         else:
             self._transport.abort()
 
@@ -368,3 +370,7 @@ class HttpConnection(asyncio.Protocol):
 def _header_size(request: RequestHead) -> int:
     fields = sum(len(name) + len(value) + 4 for name, value in request.fields)
     return len(request.method) + len(request.target) + fields
+
+
+def _error(status: int, reason: str, *headers: tuple[str, str]) -> Answer:
+    return Refused(status, reason, headers=headers).v1_answer()

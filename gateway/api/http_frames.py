@@ -1,71 +1,100 @@
-"""`/v1/links/NAME/frames`: what goes over one wire, while somebody looks.
+"""`/links/NAME/frames`: the traffic of one link, recorded on request.
 
-`PUT …?for=60s` has frames kept for so long (10 minutes at most, 0s ends it), `GET …?since=N` reads them. Only
-from this machine: it costs the gateway time, and shows what devices are told.
+`PUT …?for=60s` records frames for that long (10 minutes at most, 0s ends it), `GET …?since=N` reads them. It
+is not served to other machines without a login: it costs time, and shows what is sent to devices.
 """
 
 from __future__ import annotations
 
 import re
 from typing import Final
-from urllib.parse import parse_qs, unquote
+from urllib.parse import parse_qs
 
 import msgspec
-from pydantic_core import PydanticCustomError
 
-from gateway.config.values import duration_ns
+from gateway.api.handlers import bad_request, not_allowed, not_served
+from gateway.api.query import duration_of
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Fallback, Route
 from gateway.core.frames import WATCH_MAX_NS
+from gateway.core.role import Role
 from gateway.pipeline.views.source import Frames, StatusSource
 
-_PATH: Final = re.compile(r"/v1/links/([^/]+)/frames")
-_DEFAULT: Final = "60s"
+_PATH: Final = re.compile(r"/v1/links/[^/]+/frames")
+_SERVED: Final = Listener.API | Listener.SOCKET | Listener.LOOPBACK
 
 
-class BadQuestion(Exception):
-    """What is asked cannot be answered: (code, why)."""
+class FramesQuery(msgspec.Struct, frozen=True, kw_only=True):
+    """Which frames."""
 
-    def __init__(self, code: int, error: str) -> None:
-        super().__init__(error)
-        self.code: Final = code
-        self.error: Final = error
+    since: int = 0  # those with a higher number
 
 
-def link_of(path: str) -> str | None:
-    """The link whose frames are asked for; None where the path is another one."""
-    found = _PATH.fullmatch(path)
-    return unquote(found.group(1)) if found else None
+class WatchQuery(msgspec.Struct, frozen=True, kw_only=True):
+    """For how long somebody looks."""
+
+    duration: str = msgspec.field(default="60s", name="for")  # 0s: not any more
 
 
-def frames(source: StatusSource, *, method: bytes, link: str, query: str) -> bytes:
-    """The answer's body. Raises `BadQuestion`."""
-    fields = parse_qs(query, keep_blank_values=True)
-    known = "for" if method == b"PUT" else "since"
-    unknown = sorted(set(fields) - {known})
-    if unknown:
-        raise BadQuestion(400, f"unknown parameter {unknown[0]!r}, expected {known}")
-    found: Frames | None
-    if method == b"PUT":
-        found = source.watch_frames(link, _duration(fields.get("for", [_DEFAULT])[-1]))
-    else:
-        found = source.frames(link, _number(fields.get("since", ["0"])[-1]))
-    if found is None:
-        raise BadQuestion(404, f"no link {link!r} with frames; /v1/status names all links")
-    return msgspec.json.encode(found)
+def frame_routes(source: StatusSource) -> tuple[Route | Fallback, ...]:
+    """Return the routes."""
+
+    def read(request: Request) -> Answer:
+        link, since = request.variables["link"], _parameter(request, "since", "0")
+        if not since.isascii() or not since.isdigit() or len(since) > 19:
+            raise Refused(400, f"since: found {since!r}, expected the number of a frame, a whole number")
+        return _answer(link, source.frames(link, int(since)))
+
+    def record(request: Request) -> Answer:
+        link, duration = request.variables["link"], _parameter(request, "for", WatchQuery().duration)
+        with bad_request():
+            for_ns = 0 if duration in {"0", "0s"} else duration_of("for", duration)
+        if for_ns > WATCH_MAX_NS:
+            raise Refused(400, f"for: found {duration}, expected {WATCH_MAX_NS // 60_000_000_000}m at most")
+        return _answer(link, source.watch_frames(link, for_ns))
+
+    return (
+        Route(
+            method="GET",
+            path="/links/{link}/frames",
+            role=Role.ENGINEER,
+            handle=read,
+            summary="What passed on a link while somebody looked.",
+            served=_SERVED,
+            query=FramesQuery,
+            gives=Frames,
+        ),
+        Route(
+            method="PUT",
+            path="/links/{link}/frames",
+            role=Role.ENGINEER,
+            handle=record,
+            summary="Keep the frames of a link from now on, for some time.",
+            served=_SERVED,
+            query=WatchQuery,
+            gives=Frames,
+        ),
+        Fallback("/v1/links", _explain),
+    )
 
 
-def _duration(text: str) -> int:
-    if text in {"0", "0s"}:
-        return 0
-    try:
-        for_ns = duration_ns(text)
-    except PydanticCustomError as error:
-        raise BadQuestion(400, f"for: {error.message()}") from None
-    if for_ns > WATCH_MAX_NS:
-        raise BadQuestion(400, f"for: found {text}, expected {WATCH_MAX_NS // 60_000_000_000}m at most")
-    return for_ns
+def _explain(request: Request) -> Refused:
+    if not _PATH.fullmatch(request.path):
+        return not_served(request)
+    if request.method not in {"GET", "HEAD", "PUT"}:
+        return not_allowed(f"{request.method} is not served here, expected GET or PUT", "GET, HEAD, PUT")
+    return Refused(403, "the frames of a link are shown on the gateway itself only, at 127.0.0.1")
 
 
-def _number(text: str) -> int:
-    if not text.isascii() or not text.isdigit() or len(text) > 19:
-        raise BadQuestion(400, f"since: found {text!r}, expected the number of a frame, a whole number")
-    return int(text)
+def _parameter(request: Request, name: str, default: str) -> str:
+    """Return the only parameter that the route has."""
+    fields = parse_qs(request.form(), keep_blank_values=True)
+    if unknown := sorted(set(fields) - {name}):
+        raise Refused(400, f"unknown parameter {unknown[0]!r}, expected {name}")
+    return fields.get(name, [default])[-1]
+
+
+def _answer(link: str, frames: Frames | None) -> Answer:
+    if frames is None:
+        raise Refused(404, f"no link {link!r} with frames; /v1/status names all links")
+    return answer(frames)

@@ -3,28 +3,50 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
-from typing import Final
+from collections.abc import Iterator
+from typing import Final, Protocol, runtime_checkable
 
+from gateway.aio.control_socket import SOCKET
+from gateway.aio.threads import Worker
+from gateway.api.host_routes import host_routes
 from gateway.api.http import HttpServer
+from gateway.api.ports import Ports
+from gateway.api.route_table import V1, RouteTable, feature_routes
+from gateway.api.v1_router import V1Router
 from gateway.config.values import HostPort
 from gateway.core.bounded import Level
 from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import GatewayError
-from gateway.core.service import Service
+from gateway.core.service import HEALTHY, Service, ServiceHealth
+
+
+@runtime_checkable
+class StatusPage(Protocol):
+    """A service that shows the status."""
+
+    @property
+    def url(self) -> str:
+        """Where, for people."""
+        ...
 
 
 class HttpService(Service[HostPort]):
     """Its address holds until the gateway is started again."""
 
-    def __init__(self, make: Callable[[HostPort], HttpServer]) -> None:
-        self._make: Final = make
+    def __init__(self, ports: Ports) -> None:
+        self._ports: Final = ports
+        self._table: RouteTable | None = None
         self._listen: HostPort | None = None
         self._server: HttpServer | None = None
 
     async def start(self, section: HostPort) -> None:
         """Raises `GatewayError` where it cannot listen."""
-        server = self._make(section)
+        ports, worker = self._ports, Worker("http")
+        self._table = RouteTable(V1, host_routes(ports, worker), feature_routes(ports))
+        router = V1Router(self._table, ports.supervisor.launch)
+        server = HttpServer(
+            router, worker, host=section.host, port=section.port, control=ports.state / SOCKET
+        )
         try:
             await server.start()
         except OSError as error:
@@ -49,6 +71,14 @@ class HttpService(Service[HostPort]):
         assert self._server is not None
         host, port = self._server.address
         return f"http://{host}:{port}"
+
+    def health(self) -> ServiceHealth:
+        """Warn about the routes of features that are not served."""
+        return (
+            HEALTHY
+            if self._table is None or not self._table.faults
+            else ServiceHealth(warnings=tuple(self._table.faults))
+        )
 
     def components(self) -> Iterator[Component]:
         """Report how full the listeners are."""

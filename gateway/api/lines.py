@@ -1,22 +1,58 @@
-"""`GET /v1/uplinks`: how the line of each uplink is, and how it was over the last day."""
+"""`GET /v1/uplinks`: the state of each uplink's network link, now and over the last day."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Final
+from typing import TYPE_CHECKING, Final, Protocol
 
-import msgspec
+from gateway.api.handlers import not_allowed, not_served
+from gateway.api.refused import PATH as REFUSED_PATH
+from gateway.api.refused import explain_refused
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Fallback, Route
+from gateway.core.role import Role
+from gateway.pipeline.views.lines import LineList
 
-from gateway.api.answers import Response, refusal
-from gateway.pipeline.views.lines import LineInterval, LineList, LineView  # noqa: F401
+if TYPE_CHECKING:  # the command line imports this module
+    from gateway.api.ports import Ports
 
 PATH: Final = "/v1/uplinks"
 
 
-def answer_lines(said: Callable[[], LineList], method: bytes, path: str, query: str) -> Response:
-    """To a request below `PATH`."""
-    if method not in {b"GET", b"HEAD"}:
-        return refusal(405, "found another method, expected GET", ("Allow", "GET"))
-    if path != PATH or query:
-        return refusal(404, f"found {path}, expected {PATH} without parameters")
-    return Response(200, msgspec.json.encode(said()))
+class LineSource(Protocol):
+    """The service of the uplinks."""
+
+    def line_list(self) -> LineList:
+        """Return the state of each uplink's network link."""
+        ...
+
+
+def line_routes(ports: Ports) -> tuple[Route | Fallback, ...]:
+    """Return the route, and the fallback for everything below `PATH`."""
+
+    def show(request: Request) -> Answer:
+        uplinks = ports.service(LineSource)
+        if uplinks is None or request.query:
+            raise explain(request)
+        return answer(uplinks.line_list())
+
+    def explain(request: Request) -> Refused:
+        if ports.service(LineSource) is None:
+            return not_served(request)
+        if request.path.startswith(REFUSED_PATH):
+            return explain_refused(request)
+        if request.method not in {"GET", "HEAD"}:
+            return not_allowed("found another method, expected GET", "GET")
+        return Refused(404, f"found {request.path}, expected {PATH} without parameters")
+
+    return (
+        Route(
+            method="GET",
+            path="/uplinks",
+            role=Role.VIEWER,
+            handle=show,
+            summary="The network link of each uplink, now and over the last day.",
+            served=Listener.V1,
+            gives=LineList,
+        ),
+        Fallback(PATH, explain),
+    )

@@ -6,16 +6,31 @@
 
 from __future__ import annotations
 
-from typing import Final
-from urllib.parse import unquote
+import asyncio
+from functools import partial
+from typing import Annotated, Any, Final, Literal
 
+import msgspec
+
+from gateway.api.handlers import (
+    SOCKET_ONLY,
+    bad_request,
+    called_back,
+    not_allowed,
+)
 from gateway.api.query import (
     duration_of,
     last_of_each,
     printable,
     signed_by,
 )
+from gateway.api.questions import about
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Fallback, Route
+from gateway.core.role import Role
 from gateway.pipeline.views.interventions import (
+    InterventionList,
+    OperatorSource,
     OverrideRequest,
 )
 
@@ -24,24 +39,81 @@ NAME_CHARACTERS_MAX: Final = 64
 _KEYS: Final = ("do", "value", "why", "for", "by")
 
 
-def override_request_of(method: bytes, path: str, query: str, *, who: str) -> OverrideRequest:
-    """What a request asks for; `who` is the user it came from. Raises ValueError, for people."""
-    tag = unquote(path.removeprefix(PATH).removeprefix("/"))
+class InterventionBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What is to hold of a tag."""
+
+    do: Literal["substitute", "block", "inhibit"]
+    value: Annotated[Any, about("With `substitute`.")] = None
+    why: str = ""
+    duration: Annotated[str, about("`8h`. Default: until somebody lets go.")] = msgspec.field(
+        default="", name="for"
+    )
+
+
+def intervention_routes(source: OperatorSource) -> tuple[Route | Fallback, ...]:
+    """Return the routes."""
+
+    def change(request: Request) -> asyncio.Future[Answer]:
+        tag = "/".join(request.variables.values())  # two variables on `/api/v1`, one on `/v1`
+        with bad_request():
+            override = override_request_of(request.method, tag, request.form(), who=request.caller.name)
+        return called_back(partial(source.execute, override))
+
+    of_tag = partial(
+        Route,
+        path="/interventions/{device}/{tag}",
+        role=Role.OPERATOR,
+        handle=change,
+        served=Listener.API | Listener.SOCKET,
+        gives=InterventionList,
+        v1_path=PATH + "/{tag*}",
+    )
+    return (
+        Route(
+            method="GET",
+            path="/interventions",
+            role=Role.VIEWER,
+            handle=lambda _: answer(source.held()),
+            summary="What people did to tags.",
+            served=Listener.API | Listener.V1,
+            gives=InterventionList,
+        ),
+        of_tag(
+            method="PUT",
+            summary="Substitute a value, take a tag out of service, or inhibit its commands.",
+            body=InterventionBody,
+        ),
+        of_tag(method="DELETE", summary="Let go of a tag."),
+        Fallback(PATH, _explain),
+    )
+
+
+def _explain(request: Request) -> Refused:
+    if request.method not in {"PUT", "DELETE"}:
+        expected = f"GET of {PATH}, or PUT or DELETE of a tag below it"
+        return not_allowed(f"found {request.method}, expected {expected}", "PUT, DELETE")
+    if request.listener is not Listener.SOCKET:
+        return Refused(403, SOCKET_ONLY)
+    return Refused(400, "found the tag '', expected device/tag")
+
+
+def override_request_of(method: str, tag: str, query: str, *, who: str) -> OverrideRequest:
+    """Parse a request of the user `who` for a tag. Raises `ValueError`."""
     fields = last_of_each(query)
     unknown = sorted(set(fields) - set(_KEYS))
     if unknown:
         raise ValueError(f"unknown parameter {unknown[0]!r}, expected {', '.join(_KEYS)}")
     if tag.count("/") != 1:
         raise ValueError(f"found the tag {tag!r}, expected device/tag")
-    action = fields.get("do", "release" if method == b"DELETE" else "")
-    if action not in {"substitute", "block", "inhibit"} and not (method == b"DELETE" and action == "release"):
+    action = fields.get("do", "release" if method == "DELETE" else "")
+    if action not in {"substitute", "block", "inhibit"} and not (method == "DELETE" and action == "release"):
         raise ValueError(f"do: found {action!r}, expected substitute, block or inhibit")
     if (action == "substitute") != ("value" in fields):
         raise ValueError("value: goes with do=substitute, and only with it")
     why = printable("why", fields.get("why", ""))
     claimed = printable("by", fields.get("by", ""), NAME_CHARACTERS_MAX)
     return OverrideRequest(
-        action="release" if method == b"DELETE" else action,  # type: ignore[arg-type]  # one of them, see above
+        action="release" if method == "DELETE" else action,  # type: ignore[arg-type]  # one of them, see above
         tag=tag,
         by=signed_by(who, claimed),
         value=fields.get("value"),

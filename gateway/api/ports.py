@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 import msgspec
 
 from gateway.aio.supervisor import Supervisor
+from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader, LinkDriver
@@ -17,6 +18,7 @@ from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.flow.image import Reading
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.trial import TrialResult
+from gateway.pipeline.views.source import UplinkStatus
 
 if TYPE_CHECKING:  # loaded with the first change
     from gateway.change.transaction import Transaction
@@ -37,7 +39,7 @@ class Devices(DeviceReader, Protocol):
 
 
 class UplinkMessages(Protocol):
-    """Sends single messages through uplinks."""
+    """The uplinks, for services that send single messages through them."""
 
     async def publish(
         self, uplink: str, topic: bytes, payload: bytes, *, is_urgent: bool = False
@@ -53,6 +55,10 @@ class UplinkMessages(Protocol):
         """Return a number that no earlier connection had, or 0 while the uplink is not connected."""
         ...
 
+    def status(self) -> Sequence[UplinkStatus]:
+        """Return the status of each uplink."""
+        ...
+
 
 class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     """The configuration of the running gateway, and the ways to change it."""
@@ -66,6 +72,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     restart: Callable[[], None]  # stops in order, and starts again
     restart_pending: Callable[[], Sequence[str]]  # changed sections that apply at the next start
     start_failure: Callable[[], str | None]  # why this run fell back to older files; None while it starts
+    snapshot: Callable[[Probing], Awaitable[GatewaySnapshot]]  # the state of every component
     transaction: Callable[[], Transaction]  # changes the configuration on trial
 
 

@@ -5,41 +5,82 @@
 
 from __future__ import annotations
 
-from typing import Final
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Final, Protocol
 
-import msgspec
-
-from gateway.api.answers import Pending, Response, refusal
+from gateway.api.handlers import (
+    bad_request,
+    called_back,
+    not_allowed,
+    not_served,
+)
 from gateway.api.query import parameters, printable_of, signed_by
-from gateway.pipeline.delivery.refused_stores import RefusedStores
-from gateway.pipeline.views.refused import RefusedDone, RefusedList, RefusedRequest, RefusedTopicView  # noqa: F401
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Route
+from gateway.core.role import Role
+from gateway.pipeline.views.refused import RefusedDone, RefusedList, RefusedRequest
+
+if TYPE_CHECKING:  # the command line imports this module
+    from gateway.api.ports import Ports
+    from gateway.pipeline.delivery.refused_requests import RefusedRequests
 
 PATH: Final = "/v1/uplinks/refused"
 _KEYS: Final = ("do", "uplink", "topic", "to", "via", "why", "by")
 
 
-def answer_refused(
-    stores: RefusedStores, method: bytes, path: str, query: str, who: str
-) -> Response | Pending:
-    """Answer a request below `PATH`."""
-    if path != PATH:
-        return refusal(404, f"found {path}, expected {PATH}")
-    if method in {b"GET", b"HEAD"}:
-        return Response(200, msgspec.json.encode(stores.requests().topics()))
-    if method != b"PUT":
-        return refusal(405, "found another method, expected GET or PUT", ("Allow", "GET, PUT"))
-    if not who:
-        return refusal(403, "changes are accepted only over the socket `control` in the state directory")
-    pending = Pending()
-    try:
-        stores.requests().execute(
-            parse_request(query, who=who),
-            done=lambda result: pending.answer(Response(200, msgspec.json.encode(result))),
-            refused=lambda code, why: pending.answer(refusal(code, why)),
-        )
-    except ValueError as error:
-        return refusal(400, str(error))
-    return pending
+class RefusedSource(Protocol):
+    """The service of the uplinks."""
+
+    def refused_requests(self) -> RefusedRequests:
+        """Return the handler of operators' requests."""
+        ...
+
+
+def refused_routes(ports: Ports) -> tuple[Route, ...]:
+    """Return the routes."""
+
+    def requests(request: Request) -> RefusedRequests:
+        uplinks = ports.service(RefusedSource)
+        if uplinks is None:
+            raise not_served(request)
+        return uplinks.refused_requests()
+
+    def change(request: Request) -> asyncio.Future[Answer]:
+        execute = requests(request).execute
+        with bad_request():
+            return called_back(partial(execute, parse_request(request.query, who=request.caller.name)))
+
+    return (
+        Route(
+            method="GET",
+            path="/uplinks/refused",
+            role=Role.VIEWER,
+            handle=lambda request: answer(requests(request).topics()),
+            summary="The topics of the messages that receivers have refused.",
+            served=Listener.V1,
+            gives=RefusedList,
+        ),
+        Route(
+            method="PUT",
+            path="/uplinks/refused",
+            role=Role.ENGINEER,
+            handle=change,
+            summary="Resend or discard refused messages.",
+            served=Listener.SOCKET,
+            gives=RefusedDone,
+            is_slow=True,
+        ),
+    )
+
+
+def explain_refused(request: Request) -> Refused:
+    """Return why a request for `PATH`, or below it, matches no route."""
+    if request.path != PATH:
+        return Refused(404, f"found {request.path}, expected {PATH}")
+    if request.method != "PUT":
+        return not_allowed("found another method, expected GET or PUT", "GET, PUT")
+    return Refused(403, "changes are accepted only over the socket `control` in the state directory")
 
 
 def parse_request(query: str, *, who: str) -> RefusedRequest:

@@ -1,17 +1,24 @@
-"""A reload whose result the caller learns. SIGHUP does the same, but has no response."""
+"""`/v1/reload` and `/v1/snapshot`, on the control socket. SIGHUP also reloads, but has no response."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
+from urllib.parse import parse_qsl
 
 import msgspec
 
-from gateway.api.answers import Pending, Response, refusal
-from gateway.core.tasks import Launch
+from gateway.api.handlers import not_allowed, not_served
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Fallback, Route
+from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot, Probing
+from gateway.core.role import Role
 
-RELOAD_PATH: Final = "/v1/reload"  # POST, only on the control socket
+if TYPE_CHECKING:  # the command line imports this module
+    from gateway.aio.threads import Worker
+    from gateway.api.ports import Configuration
+
+RELOAD_PATH: Final = "/v1/reload"
 
 
 class ReloadResult(msgspec.Struct, frozen=True):
@@ -20,23 +27,54 @@ class ReloadResult(msgspec.Struct, frozen=True):
     errors: tuple[str, ...]
 
 
-def answer_reload(
-    method: bytes, who: str, *, reload: Callable[[], Awaitable[Sequence[str]]], launch: Launch
-) -> Response | Pending:
-    """Start a reload, and respond when it has ended. `reload` returns the errors of the configuration."""
-    if not who:
-        return refusal(403, "a reload is requested on the socket `control` in the state directory")
-    if method != b"POST":
-        return refusal(405, f"expected POST of {RELOAD_PATH}", ("Allow", "POST"))
-    pending = Pending()
+def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route | Fallback, ...]:
+    """Return the routes. `worker` encodes snapshots."""
 
-    async def respond() -> None:
+    async def reload(_request: Request) -> Answer:
         try:
-            errors = await reload()
+            return answer(ReloadResult(tuple(await configuration.reload())))
         except asyncio.CancelledError:
-            pending.answer(refusal(503, "the gateway stopped during the reload"))
-            raise
-        pending.answer(Response(200, msgspec.json.encode(ReloadResult(tuple(errors)))))
+            raise Refused(503, "the gateway stopped during the reload") from None
 
-    launch("reload request", respond())
-    return pending
+    async def snapshot(request: Request) -> Answer:
+        probe = dict(parse_qsl(request.query)).get("probe", Probing.NONE)
+        if probe not in tuple(Probing):
+            raise Refused(400, f"probe: found {probe!r:.40}, expected one of {', '.join(Probing)}")
+        taken = await configuration.snapshot(Probing(probe))
+        return await worker.run(lambda: answer(taken))
+
+    return (
+        Route(
+            method="POST",
+            path="/reload",
+            role=Role.ENGINEER,
+            handle=reload,
+            summary="Reload the configuration, and respond when that has ended.",
+            served=Listener.SOCKET,
+            gives=ReloadResult,
+            is_slow=True,
+        ),
+        Route(
+            method="GET",
+            path="/snapshot",
+            role=Role.ENGINEER,
+            handle=snapshot,
+            summary="The state of every component, to compare before and after a change.",
+            served=Listener.SOCKET,
+            gives=GatewaySnapshot,
+            allows_head=False,
+        ),
+        _fallback("POST", RELOAD_PATH, "a reload is requested"),
+        _fallback("GET", SNAPSHOT_PATH, "snapshots are served only"),
+    )
+
+
+def _fallback(method: str, path: str, subject: str) -> Fallback:
+    def explain(request: Request) -> Refused:
+        if request.path != path:
+            return not_served(request)
+        if request.listener is not Listener.SOCKET:
+            return Refused(403, f"{subject} on the socket `control` in the state directory")
+        return not_allowed(f"expected {method} of {path}", method)
+
+    return Fallback(path, explain)

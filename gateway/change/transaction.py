@@ -95,6 +95,7 @@ class Transaction:
     """Runs one change at a time."""
 
     def __init__(self, ports: TransactionPorts) -> None:
+        self.worker: Final = ports.worker  # the only thread that may write the configuration's files
         self._ports: Final = ports
         self._state: TrialState | None = None
         self._phase = _Phase.APPLYING

@@ -138,7 +138,7 @@ def _revoke_tokens(store: UserStore, name: str, role: Role | None) -> None:
     import asyncio
 
     from gateway.aio.clock import SystemClock
-    from gateway.api.management.token_revocation import revoke_fleet_tokens
+    from gateway.api.management.token_revocation import revoke_feature_tokens
     from gateway.api.management.tokens import Tokens
     from gateway.api.users.store import plain_name
     from gateway.terminal.access_audit import who
@@ -148,7 +148,7 @@ def _revoke_tokens(store: UserStore, name: str, role: Role | None) -> None:
     for token in revoked:
         with _written_down(store, "remove-token", token):
             echo(f"revoked the token {token}")
-    for warning in asyncio.run(revoke_fleet_tokens(state, name, role, revoked, by=who())):
+    for warning in asyncio.run(revoke_feature_tokens(state, name, role, revoked, by=who())):
         click.echo(f"warning: {warning}", err=True)
 
 

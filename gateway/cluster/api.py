@@ -8,28 +8,37 @@ changes next. `PUT …?do=transfer&member=2` hands the lead over, `do=remove&mem
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
-from typing import Final, Literal, Protocol, TypeAlias
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Final, Literal, Protocol, TypeAlias
 from urllib.parse import unquote
 
 import msgspec
 
-from gateway.api.answers import Pending, Response, refusal
+from gateway.api.handlers import (
+    bad_request,
+    called_back,
+    not_allowed,
+    not_served,
+)
 from gateway.api.query import (
     last_of_each,
 )
+from gateway.api.questions import about
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Fallback, Route, Upload
+from gateway.core.role import Role
 from gateway.pipeline.views.source import ClusterView
+
+if TYPE_CHECKING:  # the command line imports this module
+    from gateway.api.ports import Ports
 
 PATH: Final = "/v1/cluster"
 KEYS: Final = f"{PATH}/keys/"
 CHANGES: Final = f"{PATH}/changes"
 FILES: Final = f"{PATH}/files/"  # see `cluster_files`
 ClusterAction: TypeAlias = Literal["get", "list", "put", "delete", "transfer", "remove", "snapshot"]
-
-
-def takes_upload(method: bytes, target: bytes) -> bool:
-    """Whether the body of a request is a file."""
-    return method == b"PUT" and target.startswith(FILES.encode())
 
 
 class KeyView(msgspec.Struct, frozen=True, kw_only=True):
@@ -139,36 +148,135 @@ class ClusterSource(Protocol):
         ...
 
 
-def answer_cluster(
-    source: ClusterSource, method: bytes, path: str, query: str, who: str
-) -> Response | Pending:
-    """The answer to a request below `PATH`."""
-    if method in {b"GET", b"HEAD"} and path == PATH:
-        return Response(200, msgspec.json.encode(source.view()))
-    if not who:
-        return refusal(403, "the store is shown and changed by the socket `control` in the state directory")
-    pending = Pending(is_brief=path != CHANGES)
+class FileRequests(Protocol):
+    """The handlers for `FILES`. See `gateway.cluster.file_api`."""
 
-    def done(found: msgspec.Struct) -> None:
-        pending.answer(Response(200, msgspec.json.encode(found)))
+    async def download(self, request: Request) -> Answer:
+        """Return the file of a key."""
+        ...
 
-    def refused(code: int, why: str) -> None:
-        pending.answer(refusal(code, why))
-
-    try:
-        if path == CHANGES:
-            source.follow(interest_of(method, query), done=done, refused=refused)
-        else:
-            source.execute(request_of(method, path, query), done=done, refused=refused)
-    except ValueError as error:
-        return refusal(400, str(error))
-    return pending
+    def upload(self, request: Request) -> Upload:
+        """Return the receiver of a key's new file."""
+        ...
 
 
-def interest_of(method: bytes, query: str) -> Interest:
+class ClusterServer(ClusterSource, Protocol):
+    """A member of the cluster, or a copy of its store."""
+
+    def serves(self, path: str, /) -> bool:
+        """Return whether it handles a path of `/v1`. The first service that does gets the request."""
+        ...
+
+    def file_requests(self) -> FileRequests:
+        """Return the handlers for files. Raises `Refused` if it keeps none."""
+        ...
+
+
+class ClusterBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What is to be done about the cluster."""
+
+    do: Literal["transfer", "remove", "snapshot"]
+    member: Annotated[int, about("Who is to lead, or to leave.")] = 0
+
+
+def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
+    """Return the routes of `/cluster`."""
+
+    def server(request: Request) -> ClusterServer:
+        if request.listener is Listener.API and {"cluster", "cache"}.isdisjoint(ports.site().sections):
+            raise Refused(
+                404, "this gateway is in no cluster: `cluster:` in the configuration makes it a member"
+            )
+        for service in ports.services(ClusterServer):
+            if service.serves(request.path):
+                return service
+        raise not_served(request)
+
+    def execute(request: Request) -> asyncio.Future[Answer]:
+        source = server(request)
+        with bad_request():
+            return called_back(
+                partial(source.execute, request_of(request.method, request.path, request.form()))
+            )
+
+    def follow(request: Request) -> asyncio.Future[Answer]:
+        source = server(request)
+        with bad_request():
+            return called_back(partial(source.follow, interest_of(request.method, request.query)))
+
+    store = partial(Route, role=Role.ENGINEER, served=Listener.SOCKET, allows_head=False)
+    files = partial(
+        Route, path="/cluster/files/{key*}", role=Role.ENGINEER, served=Listener.SOCKET, is_slow=True
+    )
+    key = partial(store, path="/cluster/keys/{key*}", handle=execute)
+    return (
+        Route(
+            method="GET",
+            path="/cluster",
+            role=Role.VIEWER,
+            handle=lambda request: answer(server(request).view()),
+            summary="Members of the cluster, and who leads.",
+            served=Listener.API | Listener.V1,
+            gives=ClusterView,
+        ),
+        Route(
+            method="PUT",
+            path="/cluster",
+            role=Role.ENGINEER,
+            handle=execute,
+            summary="Hand the lead over, or take a member out.",
+            served=Listener.API | Listener.SOCKET,
+            body=ClusterBody,
+            gives=Applied,
+        ),
+        store(method="GET", path="/cluster/keys", handle=execute, summary="Keys by prefix.", gives=KeysView),
+        key(method="GET", summary="One key.", gives=KeyView),
+        key(method="PUT", summary="Set a key.", gives=Applied),
+        key(method="DELETE", summary="Delete a key.", gives=Applied),
+        store(
+            method="GET",
+            path="/cluster/changes",
+            handle=follow,
+            summary="Wait for changes of keys.",
+            gives=ChangesView,
+            is_slow=True,
+        ),
+        files(
+            method="GET",
+            handle=lambda request: server(request).file_requests().download(request),
+            summary="Download a file.",
+        ),
+        files(
+            method="PUT",
+            handle=lambda request: server(request).file_requests().upload(request),
+            summary="Upload a file.",
+            gives=Applied,
+            takes_upload=True,
+        ),
+        Fallback(PATH, lambda request: _explain(server(request), request)),
+    )
+
+
+def _explain(server: ClusterServer, request: Request) -> Refused:
+    is_local = request.listener is Listener.SOCKET
+    if request.path.startswith(FILES):
+        server.file_requests()
+        if not is_local:
+            return Refused(403, "files are shown and changed by the socket `control` in the state directory")
+        return not_allowed(f"found {request.method}, expected GET or PUT", "GET, PUT")
+    if not is_local:
+        return Refused(403, "the store is shown and changed by the socket `control` in the state directory")
+    with bad_request():  # the parsers know what is wrong with the method
+        if request.path == CHANGES:
+            interest_of(request.method, request.query)
+        request_of(request.method, request.path, request.query)
+    return Refused(404, f"nothing at {request.path}, expected {PATH}")
+
+
+def interest_of(method: str, query: str) -> Interest:
     """Whose changes a request asks for. Raises `ValueError`, for people."""
     fields = last_of_each(query)
-    if method != b"GET" or len(fields.keys() & {"key", "prefix"}) != 1 or fields.get("key") == "":
+    if method != "GET" or len(fields.keys() & {"key", "prefix"}) != 1 or fields.get("key") == "":
         raise ValueError("expected GET with key=… or prefix=…, and after=REVISION for what changed already")
     key = fields.get("key", fields.get("prefix", ""))
     if key.startswith("\0"):
@@ -183,11 +291,11 @@ def interest_of(method: bytes, query: str) -> Interest:
     )
 
 
-def request_of(method: bytes, path: str, query: str) -> ClusterRequest:
+def request_of(method: str, path: str, query: str) -> ClusterRequest:
     """What a request asks for. Raises `ValueError`, for people."""
     fields = last_of_each(query)
     if f"{path}/" == KEYS:
-        if method != b"GET" or "prefix" not in fields:
+        if method != "GET" or "prefix" not in fields:
             raise ValueError("expected GET with prefix=…, which may be empty")
         if fields["prefix"].startswith("\0"):
             raise ValueError("prefix: found keys of the gateway itself, expected others")
@@ -197,14 +305,14 @@ def request_of(method: bytes, path: str, query: str) -> ClusterRequest:
         if not key or key.startswith("\0"):
             found = "a key of the gateway itself" if key else "no key"
             raise ValueError(f"found {found}, expected one behind /keys/")
-        if method == b"PUT" and "value" not in fields:
+        if method == "PUT" and "value" not in fields:
             raise ValueError("found no value, expected value=…")
-        actions: dict[bytes, ClusterAction] = {b"GET": "get", b"PUT": "put", b"DELETE": "delete"}
+        actions: dict[str, ClusterAction] = {"GET": "get", "PUT": "put", "DELETE": "delete"}
         if method not in actions:
-            raise ValueError(f"found {method.decode('ascii')}, expected GET, PUT or DELETE")
+            raise ValueError(f"found {method}, expected GET, PUT or DELETE")
         return ClusterRequest(action=actions[method], key=key, value=fields.get("value", ""))
     action, member = fields.get("do", ""), fields.get("member", "0")
-    if method != b"PUT" or action not in {"transfer", "remove", "snapshot"}:
+    if method != "PUT" or action not in {"transfer", "remove", "snapshot"}:
         raise ValueError(f"found {action!r}, expected PUT with do=transfer, remove or snapshot")
     if not member.isascii() or not member.isdigit() or (action != "snapshot") != (int(member) > 0):
         raise ValueError(f"member: found {member!r}, expected a member's number with transfer and remove")

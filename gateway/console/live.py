@@ -8,9 +8,9 @@ from typing import Annotated, Final, Literal
 import msgspec
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
-from gateway.api.management.questions import about
 from gateway.api.management.tag_image import TagImage
 from gateway.api.management.wire import AlarmTally, PlainValue
+from gateway.api.questions import about
 
 TABS_MAX: Final = 500
 NUMBERS_MAX: Final = 100_000

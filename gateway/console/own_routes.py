@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.api.certificates import CertificateInfo
-from gateway.api.management.questions import HistoryRowsQuery
+from gateway.api.questions import HistoryRowsQuery
 from gateway.api.request import Answer, Request
 from gateway.api.route import Route
 from gateway.console.certificate_pages import Upload

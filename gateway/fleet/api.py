@@ -9,6 +9,8 @@ from typing import Annotated, Final, TypeAlias
 import msgspec
 
 from gateway.api.management.access_log import AccessLog
+from gateway.api.management.parts import management
+from gateway.api.ports import Ports
 from gateway.api.request import Answer, Refused, Request
 from gateway.api.route import Route
 from gateway.core.role import Role
@@ -57,6 +59,11 @@ class StickImport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """`folder`: of one of the `sticks` in `GET /updates`."""
 
     folder: Words
+
+
+def routes(ports: Ports) -> tuple[Route, ...]:
+    """Return the routes of `/api/v1`."""
+    return FleetRoutes(Locations.of(ports.state), management(ports).audit).routes()
 
 
 class FleetRoutes:

@@ -4,38 +4,90 @@ from __future__ import annotations
 
 import asyncio
 import os
+from functools import partial
 from pathlib import Path
 from typing import Final
 from urllib.parse import parse_qsl
 
 import msgspec
 
-from gateway.api.answers import Response, refusal
+from gateway.api.handlers import (
+    not_served,
+)
 from gateway.api.ports import Configuration, Devices, Ports
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Fallback, Route
 from gateway.config.site import Site
 from gateway.core.command import Outcome
+from gateway.core.figures import rfc3339
 from gateway.core.firmware import FirmwareDriver, FirmwareLink, FirmwareState
 from gateway.core.quality import LEVEL_MASK
+from gateway.core.role import Role
 from gateway.fleet.update_api import (
-    CONFIGURATION_PATH,
     FIRMWARE_PATH,
-    LOG_PATH,
+    PATH,
     RESTART_PATH,
     LoadedConfiguration,
 )
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.status.recent_logs import keep_recent_logs
 from gateway.pipeline.translate.command import ParsedCommand
-from gateway.pipeline.views.source import rfc3339
 
 ISSUER: Final = "fleet"  # as the audit has it
 
 
+def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
+    """Return the routes of `gateway.fleet.update_api`."""
+    requests = InstallerRequests(ports)
+    route = partial(Route, role=Role.ADMINISTRATOR, served=Listener.SOCKET, allows_head=False)
+    return (
+        route(
+            method="POST", path="/updates/restart", handle=requests.restart, summary="Restart the gateway."
+        ),
+        route(
+            method="GET",
+            path="/updates/configuration",
+            handle=lambda _: answer(_loaded_configuration(ports.site())),
+            summary="The files of the running configuration.",
+            gives=LoadedConfiguration,
+        ),
+        route(
+            method="GET",
+            path="/updates/log",
+            handle=lambda _: answer(_log_lines()),
+            summary="The log lines in memory, oldest first.",
+            gives=list[str],
+        ),
+        route(
+            method="GET",
+            path="/updates/firmware",
+            handle=requests.firmware,
+            summary="The firmware of a board.",
+            gives=FirmwareState,
+        ),
+        route(
+            method="PUT",
+            path="/updates/firmware",
+            handle=requests.firmware,
+            summary="Update the firmware of a board.",
+            gives=FirmwareState,
+        ),
+        Fallback("/v1/updates", _explain),
+    )
+
+
+def _explain(request: Request) -> Refused:
+    if not request.path.startswith(PATH):
+        return not_served(request)
+    if request.listener is not Listener.SOCKET:
+        return Refused(403, "the installer comes by the socket `control` in the state directory")
+    return Refused(404, f"expected POST of {RESTART_PATH}, or GET or PUT of {FIRMWARE_PATH}")
+
+
 class InstallerRequests:
-    """The routes of `gateway.fleet.update_api`."""
+    """The handlers that restart the gateway and update boards."""
 
     def __init__(self, ports: Ports) -> None:
-        self._site: Final = ports.site
         self._links: Final = ports.host(Devices)
         self._read: Final = ports.read
         self._commands: Final = ports.host(CommandDispatcher)
@@ -44,30 +96,24 @@ class InstallerRequests:
         self._commanded: Final[set[str]] = set()  # devices whose command has no result yet
         self._refusals: Final[dict[str, str]] = {}  # of the last command, by device
 
-    def answer(self, method: bytes, path: str, query: str, who: str) -> Response:
-        """As `Handler`."""
-        if not who:
-            return refusal(403, "the installer comes by the socket `control` in the state directory")
-        if (method, path) == (b"POST", RESTART_PATH):
-            asyncio.get_running_loop().call_soon(self._restart)
-            return Response(200, b"{}")
-        if (method, path) == (b"GET", CONFIGURATION_PATH):
-            return Response(200, msgspec.json.encode(_loaded_configuration(self._site())))
-        if (method, path) == (b"GET", LOG_PATH):
-            return Response(200, msgspec.json.encode(_log_lines()))
-        if path != FIRMWARE_PATH or method not in {b"GET", b"PUT"}:
-            return refusal(404, f"expected POST of {RESTART_PATH}, or GET or PUT of {FIRMWARE_PATH}")
-        fields = dict(parse_qsl(query))
+    def restart(self, _request: Request) -> Answer:
+        """Restart after the response is sent."""
+        asyncio.get_running_loop().call_soon(self._restart)
+        return answer({})
+
+    def firmware(self, request: Request) -> Answer:
+        """Return the state of a board's firmware. With PUT, first start an update."""
+        fields = dict(parse_qsl(request.query))
         device = fields.get("device", "")
         driver: object = self._links.driver_of(device)
         tag = self._firmware_tag(device)
         if not isinstance(driver, FirmwareDriver) or not tag:
-            return refusal(404, f"found the device {device!r}, expected a board that takes firmware")
-        if method == b"PUT" and device not in self._commanded:
+            raise Refused(404, f"found the device {device!r}, expected a board that takes firmware")
+        if request.method == "PUT" and device not in self._commanded:
             self._commanded.add(device)
             self._refusals.pop(device, None)
             self._launch("firmware", self._command(device, tag, fields.get("version", "")))
-        return Response(200, msgspec.json.encode(self._state(device, tag, driver.firmware_state())))
+        return answer(self._state(device, tag, driver.firmware_state()))
 
     def _firmware_tag(self, device: str) -> str:
         links = self._links.compiled_links()

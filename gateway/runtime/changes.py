@@ -1,50 +1,78 @@
-"""Connects the configuration transaction to a running gateway. Loaded with the first change or console."""
+"""Connects snapshots and the configuration transaction to a running gateway."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from functools import partial
-from typing import Final
+from collections.abc import Callable
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Final
 
 from gateway.aio.threads import Worker
-from gateway.api.management.configuration_kept import record_kept
 from gateway.api.ports import Configuration, Ports
 from gateway.change.snapshot import GatewaySnapshot, Probing
-from gateway.change.transaction import Transaction, TransactionPorts
-from gateway.change.trial_record import TrialRecord
 from gateway.disk.state_directory import journal_home
-from gateway.features.shadows.change_requests import ChangeRequests
+from gateway.pipeline.status.status import Status
+
+if TYPE_CHECKING:
+    from gateway.change.transaction import Transaction
+    from gateway.runtime.snapshots import Snapshots
 
 
 class Changes:
-    """The one transaction of this gateway, and its routes on the control socket."""
+    """Imports and creates both on first use: most gateways run for months without a change."""
 
     def __init__(
-        self,
-        ports: Ports,
-        *,
-        worker: Worker,
-        snapshot: Callable[[Probing], Awaitable[GatewaySnapshot]],
+        self, ports: Ports, *, loading: Worker, changing: Worker, is_settled: Callable[[], bool]
     ) -> None:
+        """`is_settled` returns False during the start and during a reload."""
+        self._ports: Final = ports
+        self._loading: Final = loading
+        self._changing: Final = changing
+        self._is_settled: Final = is_settled
+
+    async def snapshot(self, probing: Probing) -> GatewaySnapshot:
+        """Return the gateway's current state."""
+        return await self._snapshots.take(probing)
+
+    @cached_property
+    def _snapshots(self) -> Snapshots:
+        from gateway.runtime.snapshots import Snapshots
+
+        ports = self._ports
+        return Snapshots(
+            status=ports.host(Status),
+            site=ports.site,
+            is_settled=self._is_settled,
+            state=ports.state,
+            clock=ports.clock,
+            launch=ports.supervisor.launch,
+            run_in_thread=self._loading.run,
+        )
+
+    @cached_property
+    def transaction(self) -> Transaction:
+        """The only transaction of this gateway."""
+        from gateway.api.management.configuration_kept import record_kept
+        from gateway.change.transaction import Transaction, TransactionPorts
+        from gateway.change.trial_record import TrialRecord
+
+        ports = self._ports
         configuration = ports.host(Configuration)
         home, state, filesystem = configuration.directory, ports.state, ports.filesystem
-        own = TransactionPorts(
-            home=home,
-            record=TrialRecord(filesystem, state),
-            clock=ports.clock,
-            worker=worker,
-            launch=ports.supervisor.launch,
-            snapshot=snapshot,
-            reload=configuration.reload,
-            restart_pending=configuration.restart_pending,
-            restart=configuration.restart,
-            kept=partial(record_kept, filesystem=filesystem, home=home, state=state, clock=ports.clock),
-            is_journal_moved=lambda: (
-                journal_home(state, ports.site().journal.directory).resolve()
-                != configuration.journal.parent.resolve()
-            ),
-        )
-        self.transaction: Final = Transaction(own)
-        self.requests: Final = ChangeRequests(
-            self.transaction, own, state=state, try_out=configuration.try_out
+        return Transaction(
+            TransactionPorts(
+                home=home,
+                record=TrialRecord(filesystem, state),
+                clock=ports.clock,
+                worker=self._changing,
+                launch=ports.supervisor.launch,
+                snapshot=self.snapshot,
+                reload=configuration.reload,
+                restart_pending=configuration.restart_pending,
+                restart=configuration.restart,
+                kept=partial(record_kept, filesystem=filesystem, home=home, state=state, clock=ports.clock),
+                is_journal_moved=lambda: (
+                    journal_home(state, ports.site().journal.directory).resolve()
+                    != configuration.journal.parent.resolve()
+                ),
+            )
         )

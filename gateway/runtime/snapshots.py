@@ -1,33 +1,28 @@
-"""Takes snapshots of this gateway for `gateway.change`, and serves them on the control socket."""
+"""Takes snapshots of this gateway for `gateway.change`."""
 
 from __future__ import annotations
 
-import logging
 import os
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
-from urllib.parse import parse_qsl
 
 import msgspec
 
-from gateway.api.answers import Pending, Response, refusal
+from gateway.change.component_settings import ComponentSettings, component_settings
 from gateway.change.from_status import StatusExcerpt, snapshot_of
-from gateway.change.snapshot import SNAPSHOT_PATH, ComponentSnapshot, GatewaySnapshot, Probing, Reach
+from gateway.change.probes import Probes
+from gateway.change.snapshot import ComponentSnapshot, GatewaySnapshot, Probing, Reach
 from gateway.config.site import Site
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.tasks import Launch
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.status.verdicts import Verdict
-from gateway.runtime.component_settings import Settings, component_settings
-from gateway.runtime.probes import Probes
-
-_log = logging.getLogger("gateway.api")
 
 _BUSY_NS: Final = 60 * NS_PER_S
 _RELOAD: Final = "service/reload"
-_UNKNOWN: Final = Settings("")
+_UNKNOWN: Final = ComponentSettings("")
 
 
 T = TypeVar("T")
@@ -57,7 +52,6 @@ class Snapshots:
         self._is_settled: Final = is_settled
         self._state: Final = state
         self._clock: Final = clock
-        self._launch: Final = launch
         self._run_in_thread: Final = run_in_thread
         self._probes: Final = Probes(clock, launch)
 
@@ -80,31 +74,9 @@ class Snapshots:
             lambda: snapshot_of(excerpt, pid=os.getpid(), tags=tags(), components=components)
         )
 
-    def answer(self, method: bytes, query: str, who: str) -> Response | Pending:
-        """Handle a request for `SNAPSHOT_PATH`."""
-        if not who:
-            return refusal(403, "snapshots are served only on the socket `control` in the state directory")
-        if method != b"GET":
-            return refusal(405, f"expected GET of {SNAPSHOT_PATH}", ("Allow", "GET"))
-        probe = dict(parse_qsl(query)).get("probe", Probing.NONE)
-        if probe not in tuple(Probing):
-            return refusal(400, f"probe: found {probe!r:.40}, expected one of {', '.join(Probing)}")
-        pending = Pending(is_brief=True)
-        self._launch("snapshot", self._respond(pending, Probing(probe)))
-        return pending
-
-    async def _respond(self, pending: Pending, probing: Probing) -> None:
-        try:
-            body = await self._run_in_thread(partial(msgspec.json.encode, await self.take(probing)))
-        except Exception:  # noqa: BLE001 - a failed request must not stop the gateway; it is logged
-            _log.exception("cannot answer a request", extra={"path": SNAPSHOT_PATH})
-            pending.answer(refusal(500, f"{SNAPSHOT_PATH} failed; the log of the gateway has the details"))
-        else:
-            pending.answer(Response(200, body))
-
 
 def _component(
-    verdict: Verdict | None, settings: Settings, probe: tuple[Reach, str] | None, now_ns: int
+    verdict: Verdict | None, settings: ComponentSettings, probe: tuple[Reach, str] | None, now_ns: int
 ) -> ComponentSnapshot:
     reach, error = probe or (Reach.UNKNOWN, "")
     known = ComponentSnapshot(

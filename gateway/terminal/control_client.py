@@ -12,7 +12,7 @@ import msgspec
 
 from gateway.aio.control_socket import SOCKET
 from gateway.aio.http.blocking import REQUEST_ERRORS, describe
-from gateway.api.answers import Refusal
+from gateway.api.request import ErrorBody
 from gateway.core.errors import GatewayError
 from gateway.terminal.http_client import SocketConnection, usual_state
 
@@ -66,5 +66,5 @@ def call(
     if missing and response.status == HTTPStatus.NOT_FOUND:
         raise GatewayError(missing)
     if response.status != 200:
-        raise Refused(response.status, msgspec.json.decode(response.body, type=Refusal).error)
+        raise Refused(response.status, msgspec.json.decode(response.body, type=ErrorBody).error)
     return response.body

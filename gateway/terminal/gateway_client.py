@@ -9,8 +9,8 @@ from urllib.parse import quote, urlencode
 import msgspec
 
 from gateway.aio.http.blocking import REQUEST_ERRORS, Reply, describe
-from gateway.api.answers import Refusal
 from gateway.api.lines import PATH as LINES_PATH
+from gateway.api.request import ErrorBody
 from gateway.core.errors import GatewayError, LinkError
 from gateway.pipeline.views.lines import LineList
 from gateway.pipeline.views.source import Frames, Health, Points, Status
@@ -99,6 +99,6 @@ class GatewayClient:
 def _reason(body: bytes) -> str:
     """What a gateway says in a refusal; else what came, shortened."""
     try:
-        return msgspec.json.decode(body, type=Refusal).error
+        return msgspec.json.decode(body, type=ErrorBody).error
     except msgspec.DecodeError:
         return repr(body[:200])

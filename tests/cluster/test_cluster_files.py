@@ -61,7 +61,7 @@ def served(folder: Path, scenario: Scenario) -> None:
         def launch(_name: str, work: Any) -> None:
             tasks.add(asyncio.ensure_future(work))
 
-        files = ClusterFiles(store, store, launch)
+        files = ClusterFiles(store, store)
         socket = folder / "control"
         server = HttpServer(
             FakeSource(), host="127.0.0.1", port=0, control=socket,

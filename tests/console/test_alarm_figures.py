@@ -8,8 +8,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from gateway.api.management.wire import Ask
-from gateway.features.alarms.api import AlarmList, AlarmView
 from gateway.features.alarms.history_routes import AlarmChangeView, AlarmHistoryView
+from gateway.features.alarms.payloads import AlarmList, AlarmView
 from tests.console.console_in_memory import Answer, Gateway, ask, console
 from tests.virtual_time import run
 

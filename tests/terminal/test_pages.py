@@ -7,9 +7,11 @@ import io
 import msgspec
 from rich.console import Console
 
-from gateway.features.alarms.api import AlarmList, AlarmView
+from gateway.cluster.cli.hooks import cluster_page
+from gateway.features.alarms.cli import alarms_page
+from gateway.features.alarms.payloads import AlarmList, AlarmView
 from gateway.pipeline.views.source import ClusterView, DeviceStatus, MemberView, Status
-from gateway.terminal.pages import PageView, alarms_page, cluster_page, links_page
+from gateway.terminal.pages import PageView, links_page
 from gateway.terminal.table import ASCII
 from gateway.terminal.watch import watch
 from tests.api.fake_source import FakeSource, plant_status

@@ -9,10 +9,10 @@ import msgspec
 import pytest
 from rich.console import Console
 
-from gateway.api.operators import InterventionView
 from gateway.core.figures import count, duration, rate, size
-from gateway.features.alarms.api import AlarmCounts
+from gateway.features.alarms.payloads import AlarmCounts
 from gateway.pipeline.bridges.status import BridgeStatus
+from gateway.pipeline.views.interventions import InterventionView
 from gateway.pipeline.views.source import (
     ClusterView,
     DeviceStatus,

@@ -15,7 +15,7 @@ from gateway.api.management.logins import Logins
 from gateway.api.management.openid_routes import OpenIdRoutes
 from gateway.api.management.session_routes import SessionRoutes
 from gateway.api.management.sessions import Sessions
-from gateway.api.management.token_revocation import revoke_fleet_tokens
+from gateway.api.management.token_revocation import revoke_feature_tokens
 from gateway.api.management.token_routes import TokenRoutes
 from gateway.api.management.tokens import PREFIX, Token, Tokens
 from gateway.api.management.user_routes import UserRoutes
@@ -170,7 +170,7 @@ class Access:
             ) from error
         for name in revoked:
             await self.log.note(caller.issuer, caller.peer, "remove-token", whom=name)
-        for warning in await revoke_fleet_tokens(self._state, user, role, revoked, by=caller.issuer):
+        for warning in await revoke_feature_tokens(self._state, user, role, revoked, by=caller.issuer):
             _log.warning("enrolment tokens are not revoked", extra={"reason": warning})
             await self.log.note(caller.issuer, caller.peer, "remove-token", whom=user, why_not=warning)
 

@@ -11,10 +11,24 @@ from typing import Final, Literal
 import msgspec
 
 from gateway.core.role import Role
-from gateway.features.backup.contents import BackupContents
 
 LINES_MAX: Final = 200
 DRAFT: Final = "draft"
+
+
+class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
+    """What is in a backup, after all of it was read and found sound."""
+
+    gateway: str
+    version: str
+    created_ms: int
+    files: int
+    size: int
+    missing: tuple[str, ...]  # secrets that are not in it
+    lacks_documents: bool
+    warnings: tuple[
+        str, ...
+    ] = ()  # about access that a restore would give back, and a fleet that is not in it
 
 
 class JobView(msgspec.Struct, frozen=True, kw_only=True):

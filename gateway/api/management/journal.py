@@ -8,10 +8,9 @@ from typing import Final
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.management.questions import HistoryRowsQuery
-from gateway.api.management.status_routes import StatusRoutes
 from gateway.api.request import Answer, Request, answer
 from gateway.api.route import Route
+from gateway.core.figures import rfc3339
 from gateway.core.metrics import Family, Sample
 from gateway.core.role import Role
 from gateway.disk.record import Position
@@ -19,8 +18,7 @@ from gateway.disk.segment import Segment
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.stats import CursorStats, LaneStats
 from gateway.pipeline.plan.subscriptions import LANES
-from gateway.pipeline.views.history import HistoryAnswer
-from gateway.pipeline.views.source import HistoryStatus, Status, StatusSource, rfc3339
+from gateway.pipeline.views.source import HistoryStatus, Status, StatusSource
 
 _LANES: Final = {lane.name.lower(): lane for lane in LANES}
 
@@ -99,16 +97,13 @@ class SampleView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class JournalResource:
-    """`/journal` and `/metrics`."""
+    """`/journal` and `/metrics.json`."""
 
-    def __init__(
-        self, journal: Journal, source: StatusSource, *, status: StatusRoutes, worker: Worker
-    ) -> None:
+    def __init__(self, journal: Journal, source: StatusSource, *, worker: Worker) -> None:
         """`worker`: loads what metrics need, which takes a while."""
         self._worker: Final = worker
         self._journal: Final = journal
         self._source: Final = source
-        self._status: Final = status
 
     def routes(self) -> tuple[Route, ...]:
         """Of both."""
@@ -120,22 +115,6 @@ class JournalResource:
                 handle=self._show,
                 summary="What the journal keeps, since when, and what each uplink still has to get.",
                 gives=JournalView,
-            ),
-            Route(
-                method="GET",
-                path="/journal/values",
-                role=Role.VIEWER,
-                handle=self._status.at("/v1/history"),
-                summary="Its values by tag and time, in pages.",
-                query=HistoryRowsQuery,
-                gives=HistoryAnswer,
-            ),
-            Route(
-                method="GET",
-                path="/metrics",
-                role=Role.VIEWER,
-                handle=self._status.at("/metrics"),
-                summary="Metrics as text for Prometheus, which sends a token.",
             ),
             Route(
                 method="GET",

@@ -7,14 +7,13 @@ from typing import Final, Literal
 
 import msgspec
 
-from gateway.api.management.status_routes import StatusRoutes
 from gateway.api.request import Answer, Refused, Request, answer
 from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader
 from gateway.core.role import Role
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.views.source import DeviceStatus, Frames, LinkStatus, StatusSource
+from gateway.pipeline.views.source import DeviceStatus, LinkStatus, StatusSource
 
 LOOK_S: Final = 0.05
 BEGIN_S: Final = 0.3  # before what the link says is of this attempt
@@ -49,33 +48,17 @@ class ReadResult(msgspec.Struct, frozen=True, kw_only=True):
     took_ms: int
 
 
-class FramesQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Which frames."""
-
-    since: int = 0  # those with a higher number
-
-
-class WatchQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """For how long somebody looks."""
-
-    duration: str = msgspec.field(default="60s", name="for")  # 0s: not any more
-
-
 class LinkResource:
-    """From the status; frames from the HTTP service's own route."""
+    """`/links` and `/devices`, from the status."""
 
-    def __init__(
-        self, source: StatusSource, devices: DeviceReader, *, frames: StatusRoutes, hub: Hub, clock: Clock
-    ) -> None:
+    def __init__(self, source: StatusSource, devices: DeviceReader, *, hub: Hub, clock: Clock) -> None:
         self._source: Final = source
         self._devices: Final = devices
-        self._frames: Final = frames.at("/v1/links/{link}/frames")
         self._hub: Final = hub
         self._clock: Final = clock
 
     def routes(self) -> tuple[Route, ...]:
         """Of links and devices."""
-        frames = "/links/{link}/frames"
         return (
             Route(
                 method="GET",
@@ -100,24 +83,6 @@ class LinkResource:
                 handle=self._read,
                 summary="Ask a device now, also one that is asked less often because it does not answer.",
                 gives=ReadResult,
-            ),
-            Route(
-                method="GET",
-                path=frames,
-                role=Role.ENGINEER,
-                handle=self._frames,
-                summary="What passed on a link while somebody looked.",
-                query=FramesQuery,
-                gives=Frames,
-            ),
-            Route(
-                method="PUT",
-                path=frames,
-                role=Role.ENGINEER,
-                handle=self._frames,
-                summary="Keep the frames of a link from now on, for some time.",
-                query=WatchQuery,
-                gives=Frames,
             ),
         )
 

@@ -71,7 +71,7 @@ class Router:
     def _find(self, request: Request) -> tuple[Route, dict[str, str]]:
         segments = [unquote(segment) for segment in f"{API}/{request.path.strip('/')}".split("/")[1:]]
         declared, values = next(iter(self.table.matches(segments)), ({}, []))
-        visible = Listener.API | Listener.APPLICATION if request.caller.kind == APPLICATION else Listener.API
+        visible = Listener.API | request.listener
         routes = {method: route for method, route in declared.items() if route.served & visible}
         if not routes:
             raise Refused(404, f"nothing at {request.path:.200}")

@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Callable, Iterator, Sequence
-from pathlib import Path
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
@@ -25,30 +24,23 @@ from gateway.api.management.wire import (
     StorageState,
     Tags,
 )
-from gateway.api.request import APPLICATION, Answer, Caller, Refused
-from gateway.api.routes import Routes
+from gateway.api.ports import Configuration, Ports
+from gateway.api.request import APPLICATION, Answer, Caller, Listener, Refused
 from gateway.config.site import Site
 from gateway.core.alarms import AlarmPriority, Alarms
-from gateway.core.clock import Clock
 from gateway.core.components import Component, ComponentKind, ComponentState
-from gateway.core.errors import GatewayError
 from gateway.core.peer_log import PeerLog
 from gateway.core.role import Role
 from gateway.core.service import Service, ServiceHealth
-from gateway.core.tasks import Launch
-from gateway.disk.filesystem import FileSystem
-from gateway.features.forecasts.api import SERIES_PATH, SeriesAdvice, SeriesQuestion
-from gateway.pipeline.commands.dispatcher import CommandDispatcher
+from gateway.disk.state_directory import console_socket
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.schedule import GRID_NS
 from gateway.pipeline.plan.compiled import Compiled
 
 if TYPE_CHECKING:  # loaded with the first console
-    from gateway.api.management.configuration_setup import ConfigurationPorts
     from gateway.api.management.live import LiveChanges
-    from gateway.api.management.operation import OperationPorts
+    from gateway.api.management.parts import ManagementParts
     from gateway.api.management.resources import Resources
-    from gateway.api.management.system import SystemPorts
 
 _log = logging.getLogger("gateway.management")
 
@@ -62,7 +54,7 @@ STORAGE_USER: Final = "edge-gateway-storage"
 
 
 class StoragePart(Protocol):
-    """The service `storage`."""
+    """The service whose process connects to this socket on behalf of applications."""
 
     def heard(self, process: Channel, state: StorageState) -> None:
         """How its process is."""
@@ -76,66 +68,21 @@ class StoragePart(Protocol):
         """The process has gone, if it was one."""
         ...
 
-    async def ask(self, method: str, path: str, body: bytes, by: str) -> Answer:
-        """As `gateway.cluster.storage.api.applications.AskStorage`."""
-        ...
-
-
-class SeriesAnalyst(Protocol):
-    """The service `analyze`."""
-
-    async def advise_on(self, series: SeriesQuestion) -> SeriesAdvice:
-        """Raises `GatewayError` where nobody can say."""
+    async def ask_process(self, method: str, path: str, body: bytes, by: str) -> Answer:
+        """Pass a request of the user `by` on to the process. Never raises."""
         ...
 
 
 class ManagementService(Service[Compiled]):
     """Answers consoles, and tells them once a second what changed."""
 
-    def __init__(
-        self,
-        *,
-        socket: Path,
-        routes: Callable[[Worker], Routes],
-        commands: CommandDispatcher,
-        hub: Hub,
-        clock: Clock,
-        state: Path,
-        filesystem: FileSystem,
-        launch: Launch,
-        configuration: Callable[[], ConfigurationPorts],
-        operation: Callable[[], OperationPorts],
-        system: Callable[[], SystemPorts],
-        alarms: Callable[[], Alarms | None],
-        notifying: Callable[[], object],
-        documents: Callable[[], object],
-        storage: Callable[[], Any] = lambda: None,
-        analysis: Callable[[], Any] = lambda: None,
-        restart_pending: Callable[[], Sequence[str]] = tuple,
-    ) -> None:
-        """`routes(worker)`: the handlers of the HTTP service, which do long work on that thread.
-
-        `alarms()`, `notifying()`, `documents()`, `storage()`: those services; None for a site without them.
-        """
-        self._storage: Final[Callable[[], StoragePart | None]] = storage
-        self._analysis: Final[Callable[[], SeriesAnalyst | None]] = analysis
-        self._system: Final = system
-        self._restart_pending: Final = restart_pending
+    def __init__(self, ports: Ports) -> None:
+        self._ports: Final = ports
+        self._clock: Final = ports.clock
+        self._launch: Final = ports.supervisor.launch
+        self._path: Final = console_socket(ports.state)
         self._told_pending: tuple[str, ...] = ()
-        self._alarms: Final = alarms
-        self._notifying: Final = notifying
-        self._documents: Final = documents
         self._tally: AlarmTally | None = None  # as it was told last
-        self._path: Final = socket
-        self._routes: Final = routes
-        self._commands: Final = commands
-        self._hub: Final = hub
-        self._clock: Final = clock
-        self._state: Final = state
-        self._filesystem: Final = filesystem
-        self._launch: Final = launch
-        self._configuration: Final = configuration
-        self._operation: Final = operation
         self._compiled: Compiled
         self._server: asyncio.Server | None = None
         self._channels: Final[set[Channel]] = set()
@@ -168,7 +115,7 @@ class ManagementService(Service[Compiled]):
 
     def each_second(self) -> None:
         """Notify the consoles when a restart becomes pending, or no longer is."""
-        if (pending := tuple(self._restart_pending())) != self._told_pending:
+        if (pending := tuple(self._ports.host(Configuration).restart_pending())) != self._told_pending:
             self._told_pending = pending
             for channel in self._channels:
                 channel.send(self._settings(self._compiled.site))
@@ -220,6 +167,7 @@ class ManagementService(Service[Compiled]):
         fault = "" if self._resources is None else self._resources.access.log.fault
         return ServiceHealth(
             warnings=(
+                *(() if self._resources is None else self._resources.router.table.faults),
                 *([f"who comes in to the console cannot be written down: {fault}"] if fault else []),
                 *[
                     f"the certificate of {state.url} {ending(state.certificate_ends_ms - now_ms)}"
@@ -244,12 +192,8 @@ class ManagementService(Service[Compiled]):
     # As `Management`
 
     async def answer(self, ask: Ask) -> Answer:
-        """Judged by the table of rights."""
-        if ask.application and ask.path == SERIES_PATH:
-            return await self._advise(ask.body)
-        resources = self._resources
-        if resources is None:
-            resources = self._resources = self._made()
+        """Identify the caller, and pass the request to its route."""
+        resources = self._loaded()
         access, has_proxy = resources.access, self._compiled.site.console.proxy is not None
         try:
             if ask.application:
@@ -260,18 +204,22 @@ class ManagementService(Service[Compiled]):
                 caller = await access.caller(ask.credential, ask.peer)
         except Refused as refused:
             return refused.answer()
-        return await resources.router.answer(request_of(ask, caller=caller))
+        listener = Listener.APPLICATION if ask.application else Listener.API
+        return await resources.router.answer(request_of(ask, caller=caller, listener=listener))
 
-    async def _advise(self, body: bytes) -> Answer:
-        """The policies between sites, which run in the storage platform's process."""
-        analysis = self._analysis()
-        try:
-            if analysis is None:
-                raise GatewayError("no analyst runs yet")
-            advice = await analysis.advise_on(msgspec.json.decode(body, type=SeriesQuestion))
-        except (msgspec.MsgspecError, GatewayError) as error:
-            return Refused(404, str(error)).answer()
-        return Answer(200, msgspec.json.encode(advice))
+    def management_parts(self) -> ManagementParts:
+        """Return the parts that the routes of features may use."""
+        return self._loaded().parts
+
+    def _loaded(self) -> Resources:
+        if self._resources is None:
+            from gateway.api.management.resources import Resources
+
+            self._resources = Resources(self._ports, self._compiled, self._worker)
+        return self._resources
+
+    def _storage(self) -> StoragePart | None:
+        return self._ports.service(StoragePart, running_only=False)
 
     def follow(self, channel: Channel, *, is_wanted: bool) -> None:
         """Tell it, or not."""
@@ -282,7 +230,8 @@ class ManagementService(Service[Compiled]):
         if self._live is None:
             from gateway.api.management.live import LiveChanges
 
-            self._live = LiveChanges(lambda: self._hub.image, clock=self._clock)
+            hub = self._ports.host(Hub)
+            self._live = LiveChanges(lambda: hub.image, clock=self._clock)
             site = self._compiled.site
             self._live.set_groups(shown_groups(self._compiled), site.scans, version=site.version)
         channel.catalogue = 0
@@ -306,12 +255,6 @@ class ManagementService(Service[Compiled]):
         """As `StoragePart.noted`."""
         if (storage := self._storage()) is not None:
             storage.noted(note)
-
-    async def _ask_storage(self, method: str, path: str, body: bytes, by: str) -> Answer:
-        storage = self._storage()
-        if storage is None:
-            return Refused(404, "the configuration of this gateway has no section `storage`").answer()
-        return await storage.ask(method, path, body, by)
 
     def left(self, channel: Channel) -> None:
         """Nothing is kept of it."""
@@ -340,7 +283,7 @@ class ManagementService(Service[Compiled]):
 
     def _tell_alarms(self) -> None:
         """How many there are, where that is new."""
-        alarms = self._alarms()
+        alarms = self._ports.service(Alarms)
         listed = () if alarms is None else [one for one in alarms.current() if not one.is_silenced_by_people]
         tally = AlarmTally(
             active=sum(one.is_active for one in listed),
@@ -369,27 +312,6 @@ class ManagementService(Service[Compiled]):
                 channel.send(Tags(number, body))
                 self._tally = None
         live.everything()
-
-    def _made(self) -> Resources:
-        from gateway.api.management.resources import Resources
-
-        resources = Resources(
-            routes=self._routes(self._worker),
-            commands=self._commands,
-            hub=self._hub,
-            clock=self._clock,
-            state=self._state,
-            filesystem=self._filesystem,
-            configuration=self._configuration(),
-            operation=self._operation(),
-            system=self._system(),
-            alarms=self._alarms,
-            notifying=self._notifying,
-            documents=self._documents,
-            ask_storage=self._ask_storage,
-        )
-        resources.use(self._compiled)
-        return resources
 
 
 def _is_own(transport: asyncio.BaseTransport) -> bool:

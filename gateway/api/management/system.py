@@ -1,37 +1,18 @@
-"""The gateway as a machine that somebody looks after: logs, audit, jobs, backups, what it is made of."""
+"""`/about`: the versions and licences of everything that runs here."""
 
 from __future__ import annotations
 
 import platform
-from collections.abc import Callable
 from importlib.metadata import distributions
-from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.management.access_log import AccessLog
-from gateway.api.management.jobs import Jobs
-from gateway.api.management.records import Records
 from gateway.api.request import Answer, Request, answer
 from gateway.api.route import Route
-from gateway.core.clock import Clock
 from gateway.core.role import Role
-from gateway.core.tasks import Launch
-from gateway.features.backup.api import Backups
 from gateway.pipeline.status.own_version import own_version
-from gateway.pipeline.status.recent_logs import RecentLogs
-
-
-class SystemPorts(msgspec.Struct, frozen=True, kw_only=True):
-    """What the running gateway offers for it: see `gateway.runtime.ports`."""
-
-    gateway: Callable[[], str]  # its name
-    configuration: Path
-    logs: RecentLogs
-    launch: Launch
-    restart: Callable[[], None]
 
 
 class Component(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,44 +33,19 @@ class SystemInfo(msgspec.Struct, frozen=True, kw_only=True):
     components: tuple[Component, ...]
 
 
-def system_routes(
-    ports: SystemPorts,
-    *,
-    jobs: Jobs,
-    state: Path,
-    clock: Clock,
-    worker: Worker,
-    reads_backups: Worker,
-    log: AccessLog,
-    zone: Callable[[], str],
-) -> tuple[Route, ...]:
-    """`worker`: for what blocks, `reads_backups` for what takes minutes. `log`: the audit."""
-    backups = Backups(
-        jobs,
-        gateway=ports.gateway,
-        configuration=ports.configuration,
-        state=state,
-        clock=clock,
-        worker=reads_backups,
-        restart=ports.restart,
-        log=log,
-    )
+def about_route(worker: Worker) -> Route:
+    """Return the route. `worker` reads the packages' files."""
 
     async def show(_request: Request) -> Answer:
         return answer(await worker.run(about))
 
-    return (
-        *Records(ports.logs, state, worker, zone=zone).routes(),
-        *jobs.routes(),
-        *backups.routes(),
-        Route(
-            method="GET",
-            path="/about",
-            role=Role.VIEWER,
-            handle=show,
-            summary="Versions and licences of everything that runs here.",
-            gives=SystemInfo,
-        ),
+    return Route(
+        method="GET",
+        path="/about",
+        role=Role.VIEWER,
+        handle=show,
+        summary="Versions and licences of everything that runs here.",
+        gives=SystemInfo,
     )
 
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Mapping
-from functools import partial
+from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -11,7 +10,7 @@ import msgspec
 
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
-from gateway.api.answers import Handler
+from gateway.api.ports import Configuration, Ports
 from gateway.cluster.api import (
     FILES,
     PATH,
@@ -21,7 +20,6 @@ from gateway.cluster.api import (
     Interest,
     KeysView,
     KeyView,
-    answer_cluster,
     text_of,
 )
 from gateway.cluster.cache.config import CacheSection, MemberCache
@@ -216,15 +214,17 @@ class CacheService(Service[CacheSection]):
 
     # ClusterSource
 
-    def handlers(self) -> Mapping[str, Handler]:
-        """As `Answering.handlers`."""
-        answer = partial(answer_cluster, self)
-        is_member = isinstance(self._section, MemberCache)
-        return {FILES: self.large_values().answer, f"{PATH}/keys" if is_member else PATH: answer}
+    def serves(self, path: str, /) -> bool:
+        """As `ClusterServer.serves`. Beside a member, it serves only keys and files."""
+        return not isinstance(self._section, MemberCache) or path.startswith((FILES, f"{PATH}/keys"))
+
+    def file_requests(self) -> ClusterFiles:
+        """As `ClusterServer.file_requests`."""
+        return self.large_values()
 
     def large_values(self) -> ClusterFiles:
         """As `ClusterSource.large_values`."""
-        return ClusterFiles(self, self._files, self._supervisor.launch)
+        return ClusterFiles(self, self._files)
 
     def view(self) -> ClusterView:
         """As `ClusterSource.view`: of somebody outside."""
@@ -323,4 +323,15 @@ def _view(copy: Copy, age_s: float, *, is_exact: bool = False) -> KeyView:
         value=value,
         revision=copy.revision,
         age_s=round(age_s, 1),
+    )
+
+
+def create(ports: Ports) -> CacheService:
+    """Create the service `cache`."""
+    return CacheService(
+        home=ports.host(Configuration).directory,
+        state=ports.state,
+        filesystem=ports.filesystem,
+        clock=ports.clock,
+        supervisor=ports.supervisor,
     )

@@ -4,25 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
-from functools import partial
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from gateway.aio.pump import Pump
 from gateway.aio.supervisor import Supervisor
-from gateway.api.answers import Handler, refusal
-from gateway.cluster.api import (
-    FILES,
-    PATH,
-    Applied,
-    ChangesView,
-    ClusterRequest,
-    Interest,
-    KeysView,
-    KeyView,
-    answer_cluster,
-)
+from gateway.api.ports import Configuration, Ports
+from gateway.api.request import Refused
+from gateway.cluster.api import Applied, ChangesView, ClusterRequest, Interest, KeysView, KeyView
 from gateway.cluster.asked_writes import COMMANDS
 from gateway.cluster.config import ClusterSection
 from gateway.cluster.consensus.strategy import Members
@@ -41,15 +31,18 @@ from gateway.cluster.embedded.status import member_components, member_health, me
 from gateway.cluster.embedded.tls import MemberTls, tls_files_of, tls_of
 from gateway.cluster.file_api import ClusterFiles
 from gateway.cluster.member import Member
+from gateway.cluster.metrics import cluster_families
 from gateway.cluster.node import GroupSpec
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.requests import Answer, Refusal, Unknown
 from gateway.cluster.service import ClusterMember
 from gateway.cluster.wire.commands import Outcome, Put
+from gateway.config.site import Site
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.components import Component
 from gateway.core.errors import ConfigError, GatewayError, StorageError
+from gateway.core.metrics import Family
 from gateway.core.service import Service, ServiceHealth
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.views.source import ClusterView
@@ -208,23 +201,23 @@ class EmbeddedMember(Service[ClusterSection]):
         """What is bounded here."""
         return () if self._service is None else self._service.levels()
 
-    def handlers(self) -> Mapping[str, Handler]:
-        """As `Answering.handlers`."""
-        own = self.large_values()
-        if own is None:
-            why = (
-                self._reason or "members that do not trust each other keep no files, only text of up to 1 MB"
-            )
-            files: Handler = lambda *_: refusal(409, why)  # noqa: E731 - as the other one
-        else:
-            files = own.answer
-        return {FILES: files, PATH: partial(answer_cluster, self)}  # the longer path first
+    def serves(self, _path: str, /) -> bool:
+        """As `ClusterServer.serves`."""
+        return True
+
+    def file_requests(self) -> ClusterFiles:
+        """As `ClusterServer.file_requests`."""
+        files = self.large_values()
+        if files is None:
+            reason = "members that do not trust each other keep no files, only text of up to 1 MB"
+            raise Refused(409, self._reason or reason)
+        return files
 
     def large_values(self) -> ClusterFiles | None:
         """As `ClusterSource.large_values`."""
         if self._service is None or self._section.algorithm == "pbft":
             return None
-        return ClusterFiles(self, self._service.files, self._supervisor.launch, check_key=self._check_site)
+        return ClusterFiles(self, self._service.files, check_key=self._check_site)
 
     def _check_site(self, key: bytes) -> None:
         if (rules := self._write_rules()) is not None:
@@ -233,6 +226,11 @@ class EmbeddedMember(Service[ClusterSection]):
     def status(self) -> ClusterView:
         """For `/v1/status`."""
         return self.view()
+
+    def metrics(self) -> Iterable[Family]:
+        """Return the member's state as gauges."""
+        has_started = self._service is not None or self._reason
+        return cluster_families(self.view()) if has_started else ()
 
     # ClusterSource
 
@@ -293,3 +291,37 @@ class EmbeddedMember(Service[ClusterSection]):
         if self._service is None:
             raise GatewayError(self._reason)
         return self._service.member(GROUP)
+
+
+def create(ports: Ports) -> EmbeddedMember:
+    """Create the service `cluster`."""
+    cached: tuple[Site, RuleGuards | None] | None = None
+
+    def guards() -> RuleGuards | None:
+        nonlocal cached
+        site = ports.site()
+        if cached is None or cached[0] is not site:
+            cached = site, _guards_of(site)
+        return cached[1]
+
+    return EmbeddedMember(
+        guards=guards,
+        home=ports.host(Configuration).directory,
+        state=ports.state,
+        filesystem=ports.filesystem,
+        clock=ports.clock,
+        supervisor=ports.supervisor,
+    )
+
+
+def _guards_of(site: Site) -> RuleGuards | None:
+    if "sites" not in site.sections:
+        return None
+    from gateway.cluster.rule_guards import RuleGuards  # only where several sites share the store
+    from gateway.cluster.storage.config import StorageSection
+    from gateway.cluster.storage.sites.config import SitesSpec
+
+    sites, storage = site.section(SitesSpec), site.section(StorageSection)
+    if sites is None or storage is None or storage.engine != "embedded":
+        return None
+    return RuleGuards(sites.section.rules, site.site)

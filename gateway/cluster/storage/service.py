@@ -9,17 +9,14 @@ import asyncio
 import logging
 import os
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Literal, Protocol, TypeAlias
-from urllib.parse import parse_qs
+from typing import Final, Literal, Protocol, TypeAlias
 
 import msgspec
 
 from gateway.aio.control_socket import open_control_socket, uid_behind, user_behind
-from gateway.aio.pump import Pump
-from gateway.api.answers import Handler, Pending, Response, refusal
 from gateway.api.management.service import STORAGE_USER, WARN_BEFORE_MS, ending
 from gateway.api.management.wire import (
     AccessNote,
@@ -31,8 +28,8 @@ from gateway.api.management.wire import (
     StorageSettings,
     StorageState,
 )
-from gateway.api.request import Answer, ProblemDetails, Refused
-from gateway.cluster.storage.api.applications import PATH
+from gateway.api.ports import Ports
+from gateway.api.request import Answer, Refused
 from gateway.cluster.storage.components import (
     OBJECTS_FULL,
     SITE_AWAY_S,
@@ -43,6 +40,7 @@ from gateway.cluster.storage.components import (
     storage_components,
 )
 from gateway.cluster.storage.process_settings import settings_of
+from gateway.cluster.store_member import StoreMember
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.components import Component, ComponentKind
@@ -51,9 +49,10 @@ from gateway.core.metrics import Family, Sample
 from gateway.core.peer_log import PeerLog
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.state_directory import store_socket
 from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine
+from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.translate.payload import rfc3339
-from gateway.pipeline.views.source import ClusterView
 
 _log = logging.getLogger("gateway.storage")
 
@@ -63,18 +62,6 @@ PATIENCE_NS: Final = 30_000_000_000  # after a start, before it is missed
 ANSWER_S: Final = 40.0  # a store without a majority says so after 30
 NOT_RUNNING: Final = "its process does not run: `systemctl status edge-gateway-storage`, or `gateway storage`"
 HUNG: Final = "its process has stopped responding: `systemctl restart edge-gateway-storage`"
-
-
-class StoreMember(Protocol):
-    """The cluster's member in this gateway."""
-
-    def admit(self) -> Pump | None:
-        """For a program on this machine; None where this gateway is no member."""
-        ...
-
-    def view(self) -> ClusterView:
-        """Return the cluster as this member sees it."""
-        ...
 
 
 class ObjectView(msgspec.Struct, frozen=True, kw_only=True):
@@ -121,7 +108,7 @@ class StorageAccess(Service[StorageSetup]):
         self,
         *,
         socket: Path,
-        member: Callable[[], Any],
+        member: Callable[[], StoreMember | None],
         run_in_thread: RunInThread,
         clock: Clock,
         launch: Launch,
@@ -131,7 +118,7 @@ class StorageAccess(Service[StorageSetup]):
         self._audit: Final = audit
         self._unwritten = ""  # why the audit cannot be written
         self._socket: Final = socket
-        self._member: Final[Callable[[], StoreMember | None]] = member
+        self._member: Final = member
         self._run_in_thread: Final = run_in_thread
         self._clock: Final = clock
         self._launch: Final = launch
@@ -210,7 +197,7 @@ class StorageAccess(Service[StorageSetup]):
 
     # Applications: the process keeps them
 
-    async def ask(self, method: str, path: str, body: bytes, by: str) -> Answer:
+    async def ask_process(self, method: str, path: str, body: bytes, by: str) -> Answer:
         """As `gateway.cluster.storage.api.applications.AskStorage`."""
         for process in self._processes:
             try:
@@ -219,28 +206,6 @@ class StorageAccess(Service[StorageSetup]):
                 return Refused(503, f"the storage service does not answer: {error}").answer()
             return Answer(reply.code, reply.body, reply.content_type)
         return Refused(503, NOT_RUNNING).answer()
-
-    def handlers(self) -> Mapping[str, Handler]:
-        """As `Answering.handlers`."""
-        return {f"/v1{PATH}": self._answer, "/v1/sites": self._answer}
-
-    def _answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending:
-        """For `gateway app`, and `gateway cluster` where it is about other sites."""
-        if not who:
-            return refusal(403, "this is shown and changed by the socket `control` of the state")
-        pending = Pending(is_brief=True)
-        body = parse_qs(query).get("body", [""])[-1].encode()
-
-        async def answer() -> None:
-            found = await self.ask(method.decode(), path.removeprefix("/v1"), body, f"terminal:{who}")
-            if found.code < 300:
-                pending.answer(Response(200, found.body or b"{}"))
-            else:
-                problem = msgspec.json.decode(found.body, type=ProblemDetails)
-                pending.answer(refusal(found.code, problem.detail))
-
-        self._launch("applications", answer())
-        return pending
 
     # What it tells of itself
 
@@ -262,6 +227,12 @@ class StorageAccess(Service[StorageSetup]):
                 ),
             )
         return None
+
+    def site_problems(self) -> tuple[str, Sequence[str]]:
+        """As `SiteProblems.site_problems`."""
+        for state in self._processes.values():
+            return state.sites.own, state.sites.troubles if state.sites.own else ()
+        return "", ()
 
     def metrics(self) -> tuple[Family, ...]:
         """Of objects, and of applications."""
@@ -392,3 +363,20 @@ class _Entrance(asyncio.Protocol):
             return
         transport.set_protocol(pump)
         pump.connection_made(transport)
+
+
+def create(ports: Ports) -> StorageAccess:
+    """Create the service `storage`."""
+    return StorageAccess(
+        socket=store_socket(ports.state),
+        member=partial(ports.service, StoreMember),
+        run_in_thread=ports.run_in_thread,
+        clock=ports.clock,
+        launch=ports.supervisor.launch,
+        audit=AccessAudit(ports.filesystem, ports.state / "audit", stem="applications"),
+    )
+
+
+def settings(compiled: Compiled) -> StorageSetup:
+    """Return what `start` and `reload` receive."""
+    return compiled.site, compiled.files

@@ -15,7 +15,7 @@ from gateway.terminal.hooks import CommandHooks, NoticeLine, Page, PageReader, R
 from gateway.terminal.text import table, tell_done, write_out
 
 if TYPE_CHECKING:
-    from gateway.features.alarms.api import AlarmList, AlarmView
+    from gateway.features.alarms.payloads import AlarmList, AlarmView
     from gateway.pipeline.views.source import Status
     from gateway.terminal.gateway_client import GatewayClient
 
@@ -108,7 +108,7 @@ def _ask(action: str, names: tuple[str, ...], person: dict[str, Any], **fields: 
 
 def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
     """The list of alarms, a line each. Raises `GatewayError`."""
-    from gateway.features.alarms.api import PATH, AlarmList
+    from gateway.features.alarms.payloads import PATH, AlarmList
     from gateway.terminal.control_client import call
 
     body = call("GET", PATH, state, {}, missing=_MISSING)
@@ -140,7 +140,7 @@ def ask(
     action: str, names: Sequence[str], state: Path | None, fields: Mapping[str, str]
 ) -> tuple[list[str], tuple[str, ...]]:
     """Have something done: what is so now, and why some were refused. Raises `GatewayError`."""
-    from gateway.features.alarms.api import PATH, AlarmsDone
+    from gateway.features.alarms.payloads import PATH, AlarmsDone
     from gateway.terminal.control_client import call
 
     given = {name: text for name, text in fields.items() if text}
@@ -165,7 +165,7 @@ class Hooks(CommandHooks):
     def watch_lines(self, status: Status) -> Iterator[NoticeLine]:
         """Yield the number of alarms that need attention, if there are any."""
         if isinstance(status.services, dict) and (reported := status.services.get("alarms")) is not None:
-            from gateway.features.alarms.api import AlarmCounts
+            from gateway.features.alarms.payloads import AlarmCounts
 
             counts = msgspec.convert(msgspec.to_builtins(reported), AlarmCounts)
             if summary := counts.said():
@@ -175,7 +175,7 @@ class Hooks(CommandHooks):
 
 
 def _read_page(client: GatewayClient, status: Status) -> Page:
-    from gateway.features.alarms.api import PATH, AlarmList
+    from gateway.features.alarms.payloads import PATH, AlarmList
     from gateway.terminal.gateway_client import Refused
 
     try:

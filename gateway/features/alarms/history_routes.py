@@ -14,7 +14,7 @@ from gateway.core.alarms import AlarmPriority
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
 from gateway.core.role import Role
-from gateway.features.alarms.api import AlarmCounts, NotificationWarnings, RecipientStatus
+from gateway.features.alarms.payloads import AlarmCounts, NotificationWarnings, RecipientStatus
 
 TEN_MINUTES_MS: Final = 600_000
 CHANGES_MAX: Final = 1000  # in one answer, the newest

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
 from gateway.aio.deadline_timer import DeadlineTimer
-from gateway.api.answers import Handler
+from gateway.api.ports import Ports
 from gateway.core.alarms import AlarmAction, AlarmState, Fault
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
@@ -22,11 +22,11 @@ from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.features.alarms.actions import Request
 from gateway.features.alarms.alarm import ClockReading
-from gateway.features.alarms.api import AlarmList, AlarmRequest, AlarmsDone
 from gateway.features.alarms.events import AlarmEvents
 from gateway.features.alarms.history import AlarmChange, AlarmHistory
 from gateway.features.alarms.layout_alarms import LayoutAlarms
 from gateway.features.alarms.operator_actions import OperatorActions
+from gateway.features.alarms.payloads import AlarmList, AlarmRequest, AlarmsDone
 from gateway.features.alarms.plan import AlarmPlan, PlannedLayout
 from gateway.features.alarms.register import AlarmRegister
 from gateway.features.alarms.reported import FAULTS_MAX, ReportedFaults
@@ -372,10 +372,6 @@ class AlarmService(FlowService[AlarmPlan]):
 
     # What is said of it
 
-    def handlers(self) -> Mapping[str, Handler]:
-        """As `Answering.handlers`."""
-        return self._pages.handlers()
-
     def health(self) -> ServiceHealth:
         """That values are read and sent does not depend on it."""
         return ServiceHealth(warnings=(self._damage,) if self._damage else ())
@@ -400,3 +396,15 @@ class AlarmService(FlowService[AlarmPlan]):
     def metrics(self) -> Iterable[Family]:
         """By priority."""
         return self._pages.metrics()
+
+
+def create(ports: Ports) -> AlarmService:
+    """Create the service `alarms`."""
+    return AlarmService(
+        hub=ports.host(Hub),
+        clock=ports.clock,
+        filesystem=ports.filesystem,
+        state=ports.state,
+        run_in_thread=ports.run_in_thread,
+        launch=ports.supervisor.launch,
+    )

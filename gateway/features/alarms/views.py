@@ -3,26 +3,23 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from gateway.api.answers import Handler, Pending, Response
 from gateway.core.alarms import AlarmPriority, AlarmState
 from gateway.core.metrics import Family, Sample
 from gateway.core.pattern import glob
 from gateway.core.tasks import Launch
 from gateway.features.alarms.actions import Request
 from gateway.features.alarms.alarm import Alarm
-from gateway.features.alarms.api import (
-    PATH,
+from gateway.features.alarms.operator_actions import OperatorActions
+from gateway.features.alarms.payloads import (
     AlarmCounts,
     AlarmList,
     AlarmRequest,
     AlarmsDone,
     alarm_view,
-    answer_alarms,
 )
-from gateway.features.alarms.operator_actions import OperatorActions
 from gateway.features.alarms.register import AlarmRegister
 
 
@@ -75,13 +72,6 @@ class AlarmPages:
             yield Family(name=name, help=text, kind="gauge", samples=tuple(samples))
 
     # Requests
-
-    def handlers(self) -> Mapping[str, Handler]:
-        """As `Answering.handlers`."""
-        return {PATH: self._answer}
-
-    def _answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending:
-        return answer_alarms(self, method, path, query, who)
 
     def listed(self) -> AlarmList:
         """As `AlarmSource.listed`."""

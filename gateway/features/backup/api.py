@@ -18,6 +18,8 @@ from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.job import Job, JobView
 from gateway.api.management.jobs import FOUND, Jobs
+from gateway.api.management.parts import management
+from gateway.api.ports import Configuration, Ports
 from gateway.api.request import Answer, Caller, Refused, Request, answer
 from gateway.api.route import Route
 from gateway.core.clock import Clock
@@ -25,6 +27,7 @@ from gateway.core.role import Role
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import RESTORE_REQUEST
 from gateway.disk.whole import replace_file
+from gateway.pipeline.status.status import Status
 from gateway.pipeline.translate.payload import rfc3339
 
 UPLOAD_BYTES_MAX: Final = 4 << 30
@@ -64,6 +67,21 @@ class ResetBody(msgspec.Struct, frozen=True, kw_only=True):
     """`gateway`: its name, typed by who wants it."""
 
     gateway: str = ""
+
+
+def routes(ports: Ports) -> tuple[Route, ...]:
+    """Return the routes."""
+    parts, configuration = management(ports), ports.host(Configuration)
+    return Backups(
+        parts.jobs,
+        gateway=lambda: ports.host(Status).status().gateway,
+        configuration=configuration.directory,
+        state=ports.state,
+        clock=ports.clock,
+        worker=parts.slow_worker,
+        restart=configuration.restart,
+        log=parts.audit,
+    ).routes()
 
 
 class Backups:

@@ -10,24 +10,13 @@ from typing import Final
 
 import msgspec
 
+from gateway.api.management.job import BackupContents
 from gateway.core.errors import GatewayError
+from gateway.features.backup.accounts import merge_accounts
+from gateway.features.backup.missing import lacks_fleet
+from gateway.features.backup.restore import fleet_warnings, verify
 
 TOLD_EVERY_S: Final = 1.0
-
-
-class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
-    """What is in a backup, after all of it was read and found sound."""
-
-    gateway: str
-    version: str
-    created_ms: int
-    files: int
-    size: int
-    missing: tuple[str, ...]  # secrets that are not in it
-    lacks_documents: bool
-    warnings: tuple[
-        str, ...
-    ] = ()  # about access that a restore would give back, and a fleet that is not in it
 
 
 def contents_of(
@@ -37,10 +26,6 @@ def contents_of(
 
     `told(done, size)` is called often with the bytes read. `state`: of the gateway that would be replaced.
     """
-    # Imported here: the gateway itself needs only `BackupContents`.
-    from gateway.features.backup.accounts import merge_accounts
-    from gateway.features.backup.missing import lacks_fleet
-    from gateway.features.backup.restore import fleet_warnings, verify
 
     warnings: list[str] = []
 

@@ -8,6 +8,7 @@ from gateway.core.feature import CliCommand, Feature
 
 FEATURE: Final = Feature(
     contract=1,
+    routes=dict.fromkeys(("/api/v1/backup", "/api/v1/restore", "/api/v1/reset"), "api:routes"),
     pages=("pages:PAGES",),
     commands={
         "backup": CliCommand("cli:backup", "operate"),

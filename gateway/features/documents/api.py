@@ -8,24 +8,42 @@ their contents. `PUT …/DESTINATION?do=hold&why=…` holds a queue; `release`, 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from typing import Any, Final, Literal, Protocol, TypeAlias, get_args, runtime_checkable
-from urllib.parse import parse_qs, unquote
+import contextlib
+from collections.abc import Iterator, Mapping
+from functools import partial
+from typing import (
+    TYPE_CHECKING,
+    Final,
+    Literal,
+    Protocol,
+    TypeAlias,
+    get_args,
+    runtime_checkable,
+)
+from urllib.parse import parse_qs
 
 import msgspec
 
-from gateway.api.answers import Pending, Response, refusal
+from gateway.api.handlers import (
+    not_served,
+)
 from gateway.api.query import (
     parameters,
     printable_of,
     signed_by,
 )
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Fallback, Route
 from gateway.config.time_parsing import moment_ns
 from gateway.core.document import ShownPart
 from gateway.core.errors import GatewayError, StorageError
+from gateway.core.role import Role
 from gateway.disk.record import Position
 from gateway.features.documents.records import id_of
 from gateway.features.documents.search import DocumentQuery, State
+
+if TYPE_CHECKING:  # the command line imports this module
+    from gateway.api.ports import Ports
 
 PATH: Final = "/v1/documents"
 LIST: Final = f"{PATH}/list"
@@ -218,57 +236,97 @@ class PassingDocuments(Protocol):
         ...
 
 
-Launch: TypeAlias = Callable[[str, Coroutine[Any, Any, None]], object]
-"""Runs something once: what it is, and the coroutine."""
+class _DocumentService(Protocol):
+    """The service `documents`."""
+
+    def documents_source(self) -> DocumentsSource | None: ...
 
 
-def answer_documents(
-    source: DocumentsSource, launch: Launch, now_ns: int, method: bytes, path: str, query: str, who: str
-) -> Response | Pending:
-    """The answer to a request below `PATH`."""
-    if method in {b"GET", b"HEAD"} and path == PATH:
-        return Response(200, msgspec.json.encode(source.view()))
-    if not who:
-        return refusal(403, "documents are listed and sent by the socket `control` in the state directory")
-    work: Awaitable[bytes | msgspec.Struct]
+def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
+    """Return the routes of `/v1`. Those of `/api/v1` are in `console_routes`."""
+
+    def source(request: Request) -> DocumentsSource:
+        service = ports.service(_DocumentService)
+        if service is None:
+            raise not_served(request)
+        documents = service.documents_source()
+        if documents is None:
+            raise Refused(503, "documents are not served now")
+        return documents
+
+    async def search(request: Request) -> Answer:
+        documents = source(request)
+        with _refusals():
+            query, limit = list_of(request.query, ports.clock.wall_ns())
+            return answer(await documents.list(query, limit, by=request.caller.name))
+
+    async def content(request: Request) -> Answer:
+        documents = source(request)
+        with _refusals():
+            data = await documents.content(content_of(request.query, who=request.caller.name))
+        return Answer(200, data, "application/octet-stream")
+
+    async def change(request: Request) -> Answer:
+        documents, name = source(request), request.variables["destination"]
+        with _refusals():
+            wanted = request_of(name, request.query, ports.clock.wall_ns(), who=request.caller.name)
+            return answer(await documents.execute(wanted))
+
+    def explain(request: Request) -> Refused:
+        source(request)
+        if request.listener is not Listener.SOCKET:
+            return Refused(
+                403, "documents are listed and sent by the socket `control` in the state directory"
+            )
+        return Refused(405, f"found {request.method}, expected GET of {LIST}, or PUT of a queue")
+
+    on_socket = partial(Route, role=Role.ENGINEER, served=Listener.SOCKET, allows_head=False, is_slow=True)
+    return (
+        Route(
+            method="GET",
+            path="/documents",
+            role=Role.VIEWER,
+            handle=lambda request: answer(source(request).view()),
+            summary="Sources, destinations, and what waits.",
+            served=Listener.V1,
+            gives=DocumentsView,
+        ),
+        on_socket(
+            method="GET",
+            path="/documents/list",
+            handle=search,
+            summary="Documents, without their content.",
+            gives=DocumentList,
+        ),
+        on_socket(
+            method="GET",
+            path="/documents/content",
+            handle=content,
+            summary="One document, for the readers that the configuration names.",
+        ),
+        on_socket(
+            method="PUT",
+            path="/documents/{destination*}",
+            handle=change,
+            summary="Change the queue of a destination.",
+            gives=DocumentsDone,
+        ),
+        Fallback(PATH, explain),
+    )
+
+
+@contextlib.contextmanager
+def _refusals() -> Iterator[None]:
     try:
-        if path == LIST and method == b"GET":
-            wanted, limit = list_of(query, now_ns)
-            work = source.list(wanted, limit, by=who)
-        elif path == CONTENT and method == b"GET":
-            work = source.content(content_of(query, who=who))
-        elif method == b"PUT":
-            name = unquote(path.removeprefix(PATH).removeprefix("/"))
-            work = source.execute(request_of(name, query, now_ns, who=who))
-        else:
-            return refusal(405, f"found {method.decode('ascii')}, expected GET of {LIST}, or PUT of a queue")
+        yield
     except ValueError as error:
-        return refusal(400, str(error))
-    pending = Pending()
-    launch("documents asked for", _answer(work, pending))
-    return pending
-
-
-async def _answer(work: Awaitable[bytes | msgspec.Struct], pending: Pending) -> None:
-    try:
-        found = await work
-    except ValueError as error:
-        pending.answer(refusal(400, str(error)))
+        raise Refused(400, str(error)) from None
     except ContentForbidden as error:
-        pending.answer(refusal(403, str(error)))
+        raise Refused(403, str(error)) from None
     except StorageError as error:
-        pending.answer(refusal(507, str(error)))
+        raise Refused(507, str(error)) from None
     except GatewayError as error:
-        pending.answer(refusal(409, str(error)))
-    except BaseException:
-        reason = "it failed or was interrupted; the log of the gateway has the details"
-        pending.answer(refusal(500, reason))
-        raise
-    else:
-        if isinstance(found, bytes):
-            pending.answer(Response(200, found, "application/octet-stream"))
-        else:
-            pending.answer(Response(200, msgspec.json.encode(found)))
+        raise Refused(409, str(error)) from None
 
 
 def list_of(query: str, now_ns: int) -> tuple[DocumentQuery, int]:

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 
 import msgspec
 
+from gateway.api.management.parts import management
 from gateway.api.management.wire import NEXT
+from gateway.api.ports import Ports
 from gateway.api.query import WHY_CHARACTERS_MAX
 from gateway.api.request import Answer, Refused, Request, answer
 from gateway.api.route import Route
@@ -85,6 +88,13 @@ class PartOfFile(msgspec.Struct, frozen=True, kw_only=True):
     """Where to begin."""
 
     begin: Annotated[int, msgspec.Meta(ge=0)] = msgspec.field(default=0, name="from")
+
+
+def routes(ports: Ports) -> tuple[Route, ...]:
+    """Return the routes of `/api/v1/documents`."""
+    documents = partial(ports.service, PassingDocuments, running_only=False)
+    history = DocumentHistory(ports.state, management(ports).worker)
+    return DocumentResource(documents, history, clock=ports.clock).routes()
 
 
 class DocumentResource:

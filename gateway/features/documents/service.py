@@ -2,27 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from gateway.aio.supervisor import Supervisor
-from gateway.api.answers import Handler, Pending, Response, refusal
+from gateway.api.ports import Configuration, Ports, UplinkMessages
 from gateway.config.document_models import UPLINK, DocumentsSpec, EndSpec, SourceModel
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.components import Component
 from gateway.core.document import DocumentKind, IndexedKind
-from gateway.core.document_transport import CountingTransport, DocumentDestination, LooksIntoDocuments
+from gateway.core.document_transport import (
+    CountingTransport,
+    DocumentDestination,
+    DocumentIntake,
+    LooksIntoDocuments,
+)
 from gateway.core.driver import KeepsFiles
 from gateway.core.errors import StorageError
+from gateway.core.figures import counted
 from gateway.core.metrics import Family
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.features.documents.api import (
-    PATH,
     ContentRequest,
     DocumentContent,
     DocumentPage,
@@ -30,7 +35,6 @@ from gateway.features.documents.api import (
     DocumentsDone,
     DocumentSourceView,
     DocumentsView,
-    answer_documents,
 )
 from gateway.features.documents.components import destination_component, source_components
 from gateway.features.documents.ends import Publish, RunningDestination, RunningSource
@@ -39,7 +43,7 @@ from gateway.features.documents.metrics import document_families
 from gateway.features.documents.operator_audit import DocumentAudit
 from gateway.features.documents.patients.service import AssignedDevices
 from gateway.features.documents.requests import DocumentRequests
-from gateway.features.documents.rollback import DocumentRollback, Routed, StoredRouter
+from gateway.features.documents.rollback import DocumentRollback, Routed, StoredRouter, journal_to_take_over
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
@@ -48,8 +52,10 @@ from gateway.features.documents.store import Destination, DocumentSettings
 from gateway.features.documents.transfer_audit import AuditTrail
 from gateway.features.documents.translation import AS_IT_IS
 from gateway.features.documents.views import queue_view, warnings_of
+from gateway.pipeline.plan.document_kinds import DocumentKinds
 
 STOP_S: Final = 0.3  # for each source and destination
+_FOR_DESTINATION: Final = " for destination "  # stored with the backlog at a stop
 TASK: Final = "documents"
 TRAIL_TASK: Final = "audit of documents"
 
@@ -72,6 +78,7 @@ class Documents(Service[DocumentsSpec]):
         """`journal`: its directory; `types`: who can look into documents; `publish`: through uplinks."""
         self._publish: Final = publish
         self._state: Final = state
+        self._filesystem: Final = filesystem
         self._journal: Final = journal
         self._clock: Final = clock
         self._supervisor: Final = supervisor
@@ -164,12 +171,27 @@ class Documents(Service[DocumentsSpec]):
         self._patients.close()
         self._audit.close()
 
-    async def accept_document(self, uplink: str, topic: bytes, payload: bytes) -> None:
-        """As `DocumentAcceptor.accept_document`."""
+    def intake_of(self, uplink: str) -> DocumentIntake:
+        """As `UplinkIntakes.intake_of`."""
         source = self._sources.get(uplink)
         if source is None:
             raise StorageError("the configuration changes")
-        await source.accept(payload, file_name=topic.decode(errors="replace").replace("/", "-"))
+        return source
+
+    def backlog(self) -> list[str]:
+        """As `KeepsBacklog.backlog`."""
+        counts = {queue.name: queue.waiting + queue.refused for queue in self.status().destinations}
+        return [
+            f"{counted(count, 'document')}{_FOR_DESTINATION}{name}" for name, count in counts.items() if count
+        ]
+
+    def takes_over(self, directory: str, backlog: Sequence[str]) -> Sequence[str]:
+        """As `KeepsBacklog.takes_over`. `start` moves these documents, and warns if it cannot."""
+        queues = [entry for entry in backlog if _FOR_DESTINATION in entry]
+        journal = str(self._journal.resolve())
+        if queues and directory == journal_to_take_over(self._filesystem, self._state, journal):
+            return queues
+        return ()
 
     # What people who are logged in ask for: as `PassingDocuments`
 
@@ -340,15 +362,13 @@ class Documents(Service[DocumentsSpec]):
         """Of its queues."""
         return document_families(self.status())
 
-    def handlers(self) -> Mapping[str, Handler]:
-        """As `Answering.handlers`."""
-        return {PATH: self._answer, **self._patients.handlers()}
+    def documents_source(self) -> DocumentRequests | None:
+        """Return the source for the routes of `/v1/documents`, or None while documents are not served."""
+        return self._requests
 
-    def _answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending:
-        if self._requests is None:
-            return refusal(503, "documents are not served now")
-        launch = self._supervisor.launch
-        return answer_documents(self._requests, launch, self._clock.wall_ns(), method, path, query, who)
+    def patient_source(self) -> AssignedDevices | None:
+        """Return the source for the routes of `/v1/patients`, or None without the section `patients`."""
+        return None if self._patients.register is None else self._patients
 
 
 def _counters(transport: object) -> Mapping[str, int]:
@@ -389,3 +409,17 @@ def _both(
     first: Mapping[str, tuple[str, ...]], second: Mapping[str, tuple[str, ...]]
 ) -> dict[str, tuple[str, ...]]:
     return {place: (*first.get(place, ()), *second.get(place, ())) for place in {**first, **second}}
+
+
+def create(ports: Ports) -> Documents:
+    """Create the service `documents`."""
+    return Documents(
+        journal=ports.host(Configuration).journal,
+        state=ports.state,
+        filesystem=ports.filesystem,
+        clock=ports.clock,
+        supervisor=ports.supervisor,
+        run_in_thread=ports.run_in_thread,
+        types=DocumentKinds(),
+        publish=ports.host(UplinkMessages).publish,
+    )

@@ -6,64 +6,52 @@ place, and `write` goes the other way. Nothing is read, sent or written for it.
 
 from __future__ import annotations
 
-from typing import Final, Literal, Protocol
+from typing import Annotated
 
 import msgspec
 
-from gateway.api.query import (
-    parameters,
+from gateway.api.handlers import (
+    bad_request,
 )
-from gateway.core.way import Shown, Step
-
-PATH: Final = "/v1/explain"
-KEYS: Final = ("tag", "raw", "value", "write")
-
-
-class Message(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a publish rule makes of the value."""
-
-    uplink: str
-    topic: str
-    payload: str  # as it is; bytes that are no text as hexadecimal digits
-    format: str
-    qos: int = 0
-    retain: bool = False
-    report: str = ""  # whether it is sent, and when again
+from gateway.api.ports import Ports
+from gateway.api.query import parameters
+from gateway.api.questions import about
+from gateway.api.request import Answer, Listener, Request, answer
+from gateway.api.route import Route
+from gateway.core.role import Role
+from gateway.features.explain.payloads import KEYS, Explanation, Question, checked
+from gateway.features.explain.service import ExplainService
 
 
-class Explanation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One value and its way, forward or backward."""
+class ExplainQuery(msgspec.Struct, frozen=True, kw_only=True):
+    """At most one of the last three."""
 
-    tag: str  # device/tag
-    way: Literal["read", "write"]
-    source: Literal["live", "given"]  # as the gateway has it now, or as it was given
-    value: Shown = None  # engineering units; of a command: what is asked for
-    text: str | None = None  # the label of an enumerated value
-    unit: str = ""
-    description: str = ""
-    quality: str = ""
-    age_s: float | None = None  # since it was read
-    steps: tuple[Step, ...] = ()
-    messages: tuple[Message, ...] = ()
-    topics: tuple[str, ...] = ()  # of a command: where it can be asked for
-    refused: str = ""  # of a command: why it would not be carried out
+    tag: Annotated[str, about("device/tag")]
+    raw: Annotated[str, about("Bytes of the device as hexadecimal digits, instead of those it has.")] = ""
+    value: Annotated[str, about("A value, instead of the one there is.")] = ""
+    write: Annotated[str, about("A value to be written: nothing is.")] = ""
 
 
-class Question(msgspec.Struct, frozen=True, kw_only=True):
-    """What is to be explained; at most one of the last three."""
+def routes(ports: Ports) -> tuple[Route, ...]:
+    """Return the route."""
+    service = ExplainService(ports)
 
-    tag: str
-    raw: str | None = None
-    value: str | None = None
-    write: str | None = None
+    def explain(request: Request) -> Answer:
+        with bad_request():
+            return answer(service.explain(question_of(request.form())))
 
-
-class ExplainSource(Protocol):
-    """Who knows."""
-
-    def explain(self, question: Question) -> Explanation:
-        """Raises ValueError, for people."""
-        ...
+    return (
+        Route(
+            method="GET",
+            path="/explain",
+            role=Role.VIEWER,
+            handle=explain,
+            summary="A value's way.",
+            served=Listener.API | Listener.V1,
+            query=ExplainQuery,
+            gives=Explanation,
+        ),
+    )
 
 
 def question_of(query: str) -> Question:
@@ -72,11 +60,3 @@ def question_of(query: str) -> Question:
     if "tag" not in fields:
         raise ValueError("no tag, expected tag=DEVICE/TAG")
     return checked(Question(**{name: texts[-1] for name, texts in fields.items()}))
-
-
-def checked(question: Question) -> Question:
-    """The same. Raises ValueError where it asks for several things at once."""
-    asked = [name for name in KEYS[1:] if getattr(question, name) is not None]
-    if len(asked) > 1:
-        raise ValueError(f"found {' and '.join(asked)}, expected one of them")
-    return question

@@ -8,6 +8,7 @@ from gateway.core.feature import CliCommand, Feature
 
 FEATURE: Final = Feature(
     contract=1,
+    routes={"/v1/explain": "api:routes", "/api/v1/explain": "api:routes"},
     pages=("pages:PAGES",),
     commands={
         "explain": CliCommand("cli:explain", "inspect"),

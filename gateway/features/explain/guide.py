@@ -21,8 +21,8 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import GOOD, Quality, describe, is_bad
 from gateway.core.snapshot import Reading
 from gateway.core.way import Explainer, Step
-from gateway.features.explain.api import Explanation, Message, Question
 from gateway.features.explain.onward import onward
+from gateway.features.explain.payloads import Explanation, Message, Question
 from gateway.pipeline.commands.dispatcher import command_spec
 from gateway.pipeline.commands.interventions import Intervention
 from gateway.pipeline.flow import unsynchronised

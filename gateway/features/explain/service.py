@@ -11,8 +11,8 @@ from gateway.api.ports import Configuration, Devices, Ports
 from gateway.core.driver import LinkDriver
 from gateway.core.point import Layout
 from gateway.core.way import Step
-from gateway.features.explain.api import Explanation, Question
 from gateway.features.explain.onward import SHADOW
+from gateway.features.explain.payloads import Explanation, Question
 from gateway.features.shadows.api import ShadowList, text_of
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.interventions import Intervention
@@ -27,7 +27,7 @@ ISSUER: Final = "explain"
 
 
 class ExplainService:
-    """Implements `ExplainSource` and `LivePorts`. Reads memory, asks no device and writes nothing."""
+    """Implements `LivePorts`. Reads memory, asks no device and writes nothing."""
 
     def __init__(self, ports: Ports) -> None:
         self._ports: Final = ports

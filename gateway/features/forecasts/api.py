@@ -2,16 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
-from typing import Final, Protocol
+from functools import partial
+from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
-from gateway.api.answers import Pending, Response, refusal
+from gateway.api.handlers import (
+    called_back,
+    not_served,
+)
 from gateway.api.query import (
     last_of_each,
 )
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Fallback, Route
 from gateway.config.time_parsing import length_ns
+from gateway.core.errors import GatewayError
+from gateway.core.role import Role
+
+if TYPE_CHECKING:  # the command line imports this module
+    from gateway.api.ports import Ports
 
 PATH: Final = "/v1/analyze"
 SERIES_PATH: Final = "/analyze/series"  # at the management socket, for the storage platform alone
@@ -61,21 +73,59 @@ class Analyst(Protocol):
         """Exactly one of them is called, with an HTTP status where it is refused."""
         ...
 
+    async def advise_on(self, series: SeriesQuestion) -> SeriesAdvice:
+        """Forecast a series that is not a tag. Raises `GatewayError` if no analyst can."""
+        ...
 
-def answer_analyze(analyst: Analyst, method: bytes, _path: str, query: str, _who: str) -> Response | Pending:
-    """The answer to a request below `PATH`."""
-    fields = last_of_each(query)
-    if method != b"GET" or fields.keys() != _KEYS:
-        return refusal(400, "expected GET with tag=DEVICE/TAG and ahead=2h")
-    try:
-        ahead_ns = length_ns(fields["ahead"])
-    except ValueError as error:
-        return refusal(400, f"ahead: {error}")
-    pending = Pending()
-    analyst.advise(
-        fields["tag"],
-        ahead_ns,
-        done=lambda advice: pending.answer(Response(200, msgspec.json.encode(advice))),
-        refused=lambda code, why: pending.answer(refusal(code, why)),
+
+def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
+    """Return the routes."""
+
+    def forecast(request: Request) -> asyncio.Future[Answer]:
+        analyst, fields = ports.service(Analyst), last_of_each(request.query)
+        if analyst is None or fields.keys() != _KEYS:
+            raise explain(request)
+        try:
+            ahead_ns = length_ns(fields["ahead"])
+        except ValueError as error:
+            raise Refused(400, f"ahead: {error}") from None
+        return called_back(partial(analyst.advise, fields["tag"], ahead_ns))
+
+    async def forecast_series(request: Request) -> Answer:
+        analyst = ports.service(Analyst, running_only=False)
+        if analyst is None:
+            raise Refused(404, "no analyst runs yet")
+        try:
+            return answer(await analyst.advise_on(msgspec.json.decode(request.body, type=SeriesQuestion)))
+        except (msgspec.MsgspecError, GatewayError) as error:
+            raise Refused(404, str(error)) from None
+
+    def explain(request: Request) -> Refused:
+        if ports.service(Analyst) is None:
+            return not_served(request)
+        return Refused(400, "expected GET with tag=DEVICE/TAG and ahead=2h")
+
+    return (
+        Route(
+            method="GET",
+            path="/analyze",
+            role=Role.VIEWER,
+            handle=forecast,
+            summary="What a value will probably be.",
+            served=Listener.V1,
+            gives=Advice,
+            allows_head=False,
+            is_slow=True,
+        ),
+        Route(
+            method="POST",
+            path=SERIES_PATH,
+            role=Role.VIEWER,
+            handle=forecast_series,
+            summary="What the next value of a series will probably be.",
+            served=Listener.APPLICATION,
+            body=SeriesQuestion,
+            gives=SeriesAdvice,
+        ),
+        Fallback(PATH, explain),
     )
-    return pending

@@ -11,14 +11,16 @@ import math
 import secrets
 import subprocess
 import sys
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Final
 
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.answers import Handler
+from gateway.api.ports import Ports, UplinkMessages
+from gateway.api.topics import UplinkTopics, to_service
+from gateway.config.site import Site
 from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S
 from gateway.core.decoding import DECODE_ERRORS
@@ -29,9 +31,11 @@ from gateway.core.service import Service
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
 from gateway.core.time_spans import DAY_S
-from gateway.features.forecasts.api import PATH, Advice, SeriesAdvice, SeriesQuestion, answer_analyze
+from gateway.features.forecasts.api import Advice, SeriesAdvice, SeriesQuestion
 from gateway.features.forecasts.config import AnalyzeSection
 from gateway.pipeline.flow.uplink import CommandMessage
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.views.history import HistorySource, make_question
 from gateway.pipeline.views.source import rfc3339
 
@@ -108,10 +112,6 @@ class Analysis(Service[AnalyzeSection]):
         for asked in self._asked.values():
             asked.cancel()
         self._local.stop()
-
-    def handlers(self) -> Mapping[str, Handler]:
-        """As `Answering.handlers`."""
-        return {PATH: partial(answer_analyze, self)}
 
     def advise(
         self, tag: str, ahead_ns: int, *, done: Callable[[Advice], None], refused: Callable[[int, str], None]
@@ -328,3 +328,28 @@ def _advice(point: Point, time_ns: int, answer: Answer, by: str) -> Advice:
         by=f"{by}, {answer.method}" if answer.method else by,
         clamped=value != answer.value,
     )
+
+
+def create(ports: Ports) -> Analysis:
+    """Create the service `analyze`."""
+    uplinks = ports.host(UplinkMessages)
+    return Analysis(
+        history=ports.host(HistoryService),
+        read=ports.read,
+        publish=uplinks.publish,
+        connection=uplinks.connection,
+        launch=ports.supervisor.launch,
+    )
+
+
+def settings(compiled: Compiled) -> AnalyzeSection:
+    """Return the section or its defaults: every site has forecasts."""
+    return compiled.site.section(AnalyzeSection) or AnalyzeSection.model_validate({})
+
+
+def topics(site: Site) -> Iterator[UplinkTopics]:
+    """Yield the topic on which a remote analyst answers."""
+    section = site.section(AnalyzeSection)
+    if section is not None and section.uplink is not None:
+        filters = {section.answers_on(section.uplink): 1}
+        yield UplinkTopics(uplink=section.uplink, filters=filters, receiver=to_service(Analysis))

@@ -7,16 +7,28 @@ value that was too old to be written by itself, and `value=80` chooses where sev
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, Final, Protocol, runtime_checkable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Protocol, runtime_checkable
 
 import msgspec
 
-from gateway.api.answers import Pending, Response
-from gateway.api.lists import answer_list
+from gateway.api.handlers import (
+    bad_request,
+    called_back,
+    explain_list,
+    not_served,
+)
 from gateway.api.query import (
     parameters,
 )
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Fallback, Route
+from gateway.core.role import Role
+
+if TYPE_CHECKING:  # the command line imports this module
+    from gateway.api.ports import Ports
 
 PATH: Final = "/v1/shadow"
 _KEYS: Final = ("do", "name", "value")
@@ -78,12 +90,51 @@ class ShadowSource(Protocol):
         ...
 
 
-def answer_shadows(
-    source: ShadowSource, method: bytes, path: str, query: str, who: str
-) -> Response | Pending:
-    """The answer to a request for `PATH`. `who` may change something; empty for who may only look."""
-    return answer_list(
-        source, request_of, method=method, path=path, expected=PATH, query=query, who=who, is_brief=False
+class _ShadowService(Protocol):
+    """The service `sync`."""
+
+    def shadow_source(self) -> ShadowSource: ...
+
+
+def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
+    """Return the routes."""
+
+    def source(request: Request) -> ShadowSource:
+        service = ports.service(_ShadowService)
+        if service is None:
+            raise not_served(request)
+        return service.shadow_source()
+
+    def change(request: Request) -> asyncio.Future[Answer]:
+        execute = source(request).execute
+        with bad_request():
+            wanted = request_of(request.query, who=request.caller.name)
+        return called_back(partial(execute, wanted))
+
+    def explain(request: Request) -> Refused:
+        return not_served(request) if ports.service(_ShadowService) is None else explain_list(request, PATH)
+
+    return (
+        Route(
+            method="GET",
+            path="/shadow",
+            role=Role.VIEWER,
+            handle=lambda request: answer(source(request).listed()),
+            summary="The desired and reported value of every shared tag.",
+            served=Listener.V1,
+            gives=Shadows,
+        ),
+        Route(
+            method="PUT",
+            path="/shadow",
+            role=Role.OPERATOR,
+            handle=change,
+            summary="Confirm or discard desired values.",
+            served=Listener.SOCKET,
+            gives=Shadows,
+            is_slow=True,
+        ),
+        Fallback(PATH, explain),
     )
 
 

@@ -2,97 +2,97 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from pathlib import Path
-from typing import Any, Final
+import contextlib
+from collections.abc import Iterator, Mapping
+from functools import partial
+from typing import Final
 from urllib.parse import parse_qsl
 
-import msgspec
-
-from gateway.aio.threads import Worker
-from gateway.api.answers import Pending, Response, refusal
+from gateway.api.handlers import (
+    not_allowed,
+    not_served,
+)
 from gateway.api.management.configuration_files import ConfigurationFiles
+from gateway.api.ports import Configuration, Ports
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Fallback, Route
 from gateway.change.transaction import (
     CONFIRM_S_MAX,
     CONFIRM_S_MIN,
     ReloadRefused,
-    Transaction,
     TransactionConflict,
-    TransactionPorts,
 )
 from gateway.core.errors import StorageError
+from gateway.core.role import Role
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.shadows.configuration import NOTHING_STAGED, STAGED_ERRORS, staged_files
 from gateway.features.shadows.configuration_api import PATH, READ_ONLY, ChangeProgress
-from gateway.pipeline.plan.trial import TrialResult
 
 WHY: Final = "wanted by the shadow"
 
 
+def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
+    """Return the routes of `gateway.features.shadows.configuration_api`."""
+    requests = ChangeRequests(ports)
+    route = partial(
+        Route,
+        path="/configuration/change",
+        role=Role.ENGINEER,
+        served=Listener.SOCKET,
+        gives=ChangeProgress,
+        allows_head=False,
+        is_slow=True,
+    )
+    return (
+        route(method="GET", handle=requests.progress, summary="The progress of a change."),
+        route(method="POST", handle=requests.apply, summary="Apply the staged files on trial."),
+        Fallback("/v1/configuration", _explain),
+    )
+
+
+def _explain(request: Request) -> Refused:
+    if request.path != PATH:
+        return not_served(request)
+    if request.listener is not Listener.SOCKET:
+        return Refused(403, "the configuration is changed on the socket `control` in the state directory")
+    return not_allowed(f"expected GET or POST of {PATH}", "GET, POST")
+
+
 class ChangeRequests:
-    """The routes of `gateway.features.shadows.configuration_api`."""
+    """The handlers of the routes."""
 
-    def __init__(
-        self,
-        transaction: Transaction,
-        ports: TransactionPorts,
-        *,
-        state: Path,
-        try_out: Callable[[Mapping[str, bytes | None]], Awaitable[TrialResult]],
-    ) -> None:
-        self._transaction: Final = transaction
+    def __init__(self, ports: Ports) -> None:
         self._ports: Final = ports
-        self._worker: Final[Worker] = ports.worker
-        self._state: Final = state
-        self._try_out: Final = try_out
+        self._configuration: Final = ports.host(Configuration)
+        self._transaction: Final = self._configuration.transaction()
+        self._worker: Final = self._transaction.worker
+        self._state: Final = ports.state
 
-    def answer(self, method: bytes, query: str, who: str) -> Response | Pending:
-        """As `Handler`."""
-        if not who:
-            return refusal(403, "the configuration is changed on the socket `control` in the state directory")
-        if method not in {b"GET", b"POST"}:
-            return refusal(405, f"expected GET or POST of {PATH}", ("Allow", "GET, POST"))
-        fields = dict(parse_qsl(query))
-        name = "applied_ms" if method == b"GET" else "timeout_s"
-        text = fields.get(name, "")
-        if not (text.isascii() and text.isdecimal() and len(text) < 20):
-            return refusal(400, f"found {name}={text[:20]!r}, expected a whole number")
-        if method == b"GET":
-            return self._later(self._progress(int(text)))
-        if not CONFIRM_S_MIN <= int(text) <= CONFIRM_S_MAX:
-            return refusal(400, f"found {name}={text}, expected {CONFIRM_S_MIN} to {CONFIRM_S_MAX}")
-        return self._later(self._apply(who, int(text), is_forced=fields.get("anyway") == "true"))
+    async def progress(self, request: Request) -> Answer:
+        """Return the progress of the change that `applied_ms` identifies."""
+        with _refusals():
+            return answer(await self._progress(_number(request, "applied_ms")))
 
-    def _later(self, work: Coroutine[Any, Any, Response]) -> Pending:
-        pending = Pending()
+    async def apply(self, request: Request) -> Answer:
+        """Apply the staged files."""
+        timeout_s = _number(request, "timeout_s")
+        if not CONFIRM_S_MIN <= timeout_s <= CONFIRM_S_MAX:
+            raise Refused(400, f"found timeout_s={timeout_s}, expected {CONFIRM_S_MIN} to {CONFIRM_S_MAX}")
+        is_forced = dict(parse_qsl(request.query)).get("anyway") == "true"
+        with _refusals():
+            return answer(await self._apply(request.caller.name, timeout_s, is_forced=is_forced))
 
-        async def respond() -> None:
-            response = refusal(500, "the request failed: see the log of the gateway")
-            try:
-                response = await work
-            except TransactionConflict as error:
-                response = refusal(409, str(error))
-            except ReloadRefused as error:
-                response = refusal(422, str(error))
-            except StorageError as error:
-                response = refusal(503, str(error))
-            finally:
-                pending.answer(response)
-
-        self._ports.launch("configuration request", respond())
-        return pending
-
-    async def _apply(self, who: str, timeout_s: int, *, is_forced: bool) -> Response:
+    async def _apply(self, who: str, timeout_s: int, *, is_forced: bool) -> ChangeProgress:
         self._transaction.require_idle()
-        home = self._ports.home
+        home = self._configuration.directory
         wanted = await self._worker.run(lambda: staged_files(self._state))
         if not wanted:
-            return refusal(409, NOTHING_STAGED)
-        tried = await self._try_out(wanted)
+            raise Refused(409, NOTHING_STAGED)
+        tried = await self._configuration.try_out(wanted)
         if tried.errors:
-            return refusal(422, "\n".join([STAGED_ERRORS, *tried.errors]))
+            raise Refused(422, "\n".join([STAGED_ERRORS, *tried.errors]))
         if why := await self._worker.run(lambda: self._prepare(wanted)):
-            return refusal(READ_ONLY, why)
+            raise Refused(READ_ONLY, why)
         await self._transaction.begin(
             wanted,
             by=who,
@@ -104,30 +104,43 @@ class ChangeRequests:
         )
         state = self._transaction.require_open()
         files = tuple(str(home / name) for name in wanted)
-        return _response(
-            ChangeProgress(
-                applied_ms=state.applied_ms, is_open=True, files=files, restart_for=state.restart_for
-            )
+        return ChangeProgress(
+            applied_ms=state.applied_ms, is_open=True, files=files, restart_for=state.restart_for
         )
 
     def _prepare(self, wanted: Mapping[str, bytes]) -> str:
         """Store the current revision. Return why a file is read-only, if one is."""
         filesystem, now_ns = RealFileSystem(), self._ports.clock.wall_ns()
-        files = ConfigurationFiles(filesystem, self._ports.home, self._state)
+        files = ConfigurationFiles(filesystem, self._configuration.directory, self._state)
         if why := next(filter(None, map(files.read_only, wanted)), ""):
             return why
         if not self._transaction.is_open:
             files.revisions.note(files.read(), by="", why="edited by hand", at_ms=now_ns // 1_000_000)
         return ""
 
-    async def _progress(self, applied_ms: int) -> Response:
+    async def _progress(self, applied_ms: int) -> ChangeProgress:
         view = self._transaction.view()
         if view is not None and view.applied_ms == applied_ms:
-            return _response(ChangeProgress(applied_ms=applied_ms, is_open=True, problems=view.problems))
+            return ChangeProgress(applied_ms=applied_ms, is_open=True, problems=view.problems)
         reverted = await self._worker.run(self._transaction.reverted)
         why = reverted.why if reverted is not None and reverted.applied_ms == applied_ms else ""
-        return _response(ChangeProgress(applied_ms=applied_ms, is_open=False, rolled_back=why))
+        return ChangeProgress(applied_ms=applied_ms, is_open=False, rolled_back=why)
 
 
-def _response(progress: ChangeProgress) -> Response:
-    return Response(200, msgspec.json.encode(progress))
+def _number(request: Request, name: str) -> int:
+    text = dict(parse_qsl(request.query)).get(name, "")
+    if not (text.isascii() and text.isdecimal() and len(text) < 20):
+        raise Refused(400, f"found {name}={text[:20]!r}, expected a whole number")
+    return int(text)
+
+
+@contextlib.contextmanager
+def _refusals() -> Iterator[None]:
+    try:
+        yield
+    except TransactionConflict as error:
+        raise Refused(409, str(error)) from None
+    except ReloadRefused as error:
+        raise Refused(422, str(error)) from None
+    except StorageError as error:
+        raise Refused(503, str(error)) from None

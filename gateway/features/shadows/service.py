@@ -4,30 +4,33 @@ from __future__ import annotations
 
 import logging
 import secrets
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from gateway.api.answers import Handler
+from gateway.api.ports import Configuration, Ports, UplinkMessages
+from gateway.api.topics import UplinkTopics, to_service
 from gateway.cluster.api import ClusterSource
 from gateway.config.kinds import NO_PLUGINS, Kinds
+from gateway.config.site import Site
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival
 from gateway.core.components import Component, ComponentKind, component_id
 from gateway.core.errors import StorageError
 from gateway.core.metrics import Family, Sample
+from gateway.core.ports import Leading
 from gateway.core.replica import News, State
 from gateway.core.service import ServiceHealth
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
-from gateway.features.shadows.api import ShadowView
+from gateway.features.shadows.api import ShadowSource, ShadowView
 from gateway.features.shadows.cluster import ClusterExchange
-from gateway.features.shadows.config import CLUSTER
+from gateway.features.shadows.config import CLUSTER, shadows_of
 from gateway.features.shadows.devices import DeviceShadows
 from gateway.features.shadows.folders import SharedFolders
 from gateway.features.shadows.messages import DesiredChange, WrongMessage, decode
@@ -37,8 +40,10 @@ from gateway.features.shadows.sender import Publish, ShadowSender
 from gateway.features.shadows.storage import SavedShadows, ShadowStorage
 from gateway.features.shadows.views import ShadowPages, ShadowTopic
 from gateway.features.shadows.writer import Commands
+from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.flow.service import FlowService, Subscription
 from gateway.pipeline.flow.uplink import CommandMessage
+from gateway.pipeline.plan.kinds import kinds as installed_kinds
 
 _log = logging.getLogger("gateway.sync")
 
@@ -72,7 +77,7 @@ class SyncCounts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SyncService(FlowService[SyncPlan]):
-    """Implements `Answering`, `CommandListener`, `TakesMessages` and `ShadowList`."""
+    """Implements `Answering`, `CommandListener`, `ReceivesMessages` and `ShadowList`."""
 
     def __init__(
         self,
@@ -267,7 +272,7 @@ class SyncService(FlowService[SyncPlan]):
             self._senders[place.uplink].send(place.topic, side)
 
     def hear(self, message: CommandMessage) -> None:
-        """As `TakesMessages.hear`."""
+        """As `ReceivesMessages.hear`."""
         place = ShadowTopic(message.uplink, message.topic.removesuffix("/set"))
         side = self._sides().get(place)
         try:
@@ -353,9 +358,9 @@ class SyncService(FlowService[SyncPlan]):
         """As `ShadowList.views`."""
         return self._pages.views(names)
 
-    def handlers(self) -> Mapping[str, Handler]:
-        """As `Answering.handlers`."""
-        return self._pages.handlers()
+    def shadow_source(self) -> ShadowSource:
+        """Return the source for the routes of `/v1/shadow`."""
+        return self._pages
 
     def components(self) -> tuple[Component, ...]:
         """Return the service with the messages that it has to send."""
@@ -421,3 +426,47 @@ class SyncService(FlowService[SyncPlan]):
 
 def _key(place: ShadowTopic) -> str:
     return f"{place.uplink} {place.topic}"
+
+
+def create(ports: Ports) -> SyncService:
+    """Create the service `sync`."""
+    configuration, uplinks = ports.host(Configuration), ports.host(UplinkMessages)
+
+    async def leads() -> bool:
+        return any([await service.leads() for service in ports.services(Leading)])
+
+    def cluster() -> ClusterSource | None:
+        sources = ports.services(ClusterSource, running_only=False)  # the cache, then the member
+        return sources[-1] if sources and sources[-1].view().state != "stopped" else None
+
+    async def check(files: Mapping[str, str]) -> Sequence[str]:
+        return (await configuration.try_out({name: text.encode() for name, text in files.items()})).errors
+
+    return SyncService(
+        commands=ports.host(CommandDispatcher),
+        read=ports.read,
+        publish=uplinks.publish,
+        leads=leads,
+        cluster=cluster,
+        configuration=configuration.directory,
+        check=check,
+        kinds=installed_kinds(),
+        connection=uplinks.connection,
+        clock=ports.site_clock,
+        filesystem=ports.filesystem,
+        state=ports.state,
+        run_in_thread=ports.run_in_thread,
+        launch=ports.supervisor.launch,
+    )
+
+
+def topics(site: Site) -> Iterator[UplinkTopics]:
+    """Yield the topics on which the other ends of shadows send their changes."""
+    for uplink in site.uplinks:
+        if shadows := [shadow for shadow in shadows_of(site) if shadow.uplink == uplink]:
+            yield UplinkTopics(
+                uplink=uplink,
+                filters={shadow.topic_filter: 1 for shadow in shadows},
+                topics=frozenset(f"{shadow.topic}/set" for shadow in shadows),
+                receiver=to_service(SyncService),
+            )

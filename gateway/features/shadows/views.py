@@ -2,23 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, Protocol
 
 import msgspec
 
-from gateway.api.answers import Handler, Pending, Response
 from gateway.core.command import CommandResult, Policy
+from gateway.core.figures import rfc3339
 from gateway.core.quality import is_good, of_value
 from gateway.core.tasks import Launch
-from gateway.features.shadows.api import PATH, ShadowRequest, Shadows, ShadowView, answer_shadows, text_of
+from gateway.features.shadows.api import ShadowRequest, Shadows, ShadowView, text_of
 from gateway.features.shadows.shadow import Shadow, plain
 from gateway.features.shadows.writer import DONE, Commands
 from gateway.pipeline.translate.command import ParsedCommand
 from gateway.pipeline.translate.command_value import Refused, value_from_json
 from gateway.pipeline.translate.faults import nearest
 from gateway.pipeline.translate.payload import quality_text
-from gateway.pipeline.views.source import rfc3339
 
 
 class ShadowTopic(msgspec.Struct, frozen=True):
@@ -73,13 +72,6 @@ class ShadowPages:
         self._commands: Final = commands
         self._now_ms: Final = now_ms
         self._launch: Final = launch
-
-    def handlers(self) -> Mapping[str, Handler]:
-        """As `Answering.handlers`."""
-        return {PATH: self._answer}
-
-    def _answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending:
-        return answer_shadows(self, method, path, query, who)
 
     def listed(self) -> Shadows:
         """As `ShadowSource.listed`."""

@@ -18,7 +18,7 @@ import msgspec
 from gateway.aio.control_socket import SOCKET, process_behind
 from gateway.aio.exchange import Exchange
 from gateway.aio.http.blocking import REQUEST_ERRORS
-from gateway.api.answers import Refusal
+from gateway.api.request import ErrorBody
 from gateway.change.from_status import StatusExcerpt, snapshot_of
 from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot, Probing
 from gateway.core.firmware import FirmwareState
@@ -135,7 +135,7 @@ class RunningGateway:
             status, _, body = connection.fetch(method, target)
             if status != HTTPStatus.OK:
                 failure = NoSuchRoute if status == HTTPStatus.NOT_FOUND else NoAnswer
-                raise failure(msgspec.json.decode(body, type=Refusal).error)
+                raise failure(msgspec.json.decode(body, type=ErrorBody).error)
             self._pid = pid
             return msgspec.json.decode(body, type=result)
         except (FileNotFoundError, ConnectionRefusedError):

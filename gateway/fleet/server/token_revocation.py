@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import msgspec
 
 from gateway.fleet.errors import FleetError
@@ -23,3 +25,8 @@ async def revoke_enrolment_tokens(locations: Locations, *, created_by: str, by: 
         raise FleetError(
             f"the enrolment tokens of {created_by} are not revoked ({error}): see `gateway fleet token list`"
         ) from error
+
+
+async def revoke(state: Path, *, created_by: str, by: str) -> None:
+    """As `Feature.revoke`."""
+    await revoke_enrolment_tokens(Locations.of(state), created_by=created_by, by=by)

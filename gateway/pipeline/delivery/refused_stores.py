@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from gateway.api.answers import Pending, Response
 from gateway.core.clock import Clock
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
@@ -97,12 +96,6 @@ class RefusedStores:
             for delivery in self._deliveries.of(uplink)
         }
         self.by_uplink[uplink].attach(wake, buffers)
-
-    def answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending:
-        """As `Handler`, for `/v1/uplinks/refused`."""
-        from gateway.api.refused import answer_refused
-
-        return answer_refused(self, method, path, query, who)
 
     def requests(self) -> RefusedRequests:
         """Return the handler of operators' requests."""

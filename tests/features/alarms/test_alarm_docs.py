@@ -11,8 +11,8 @@ import pytest
 
 from gateway.config.load import check
 from gateway.core.alarms import AlarmPriority, AlarmState
-from gateway.features.alarms.api import AlarmList, alarm_view
 from gateway.features.alarms.cli import lines_of
+from gateway.features.alarms.payloads import AlarmList, alarm_view
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.features.alarms.alarm_rig import AROUND, DEVICES, blocks

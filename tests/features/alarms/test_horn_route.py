@@ -10,8 +10,8 @@ from gateway.aio.clock import SystemClock
 from gateway.api.management.router import Router
 from gateway.api.request import Caller, Request
 from gateway.core.role import Role
-from gateway.features.alarms.api import AlarmCounts
 from gateway.features.alarms.history_routes import AlarmRoutes
+from gateway.features.alarms.payloads import AlarmCounts
 
 LOCKED = Caller(name="otto", session="1", is_locked=True)
 

@@ -10,8 +10,8 @@ from gateway.core.alarms import GONE, AlarmAction, AlarmPriority, AlarmState
 from gateway.core.quality import BAD, COMM_LOST, NOT_YET_READ
 from gateway.features.alarms.actions import Request, changes, objection
 from gateway.features.alarms.alarm import AlarmSpec, ClockReading, Limit, Reading
-from gateway.features.alarms.api import alarm_view, state_of
 from gateway.features.alarms.flood import WINDOW_NS
+from gateway.features.alarms.payloads import alarm_view, state_of
 from gateway.features.alarms.register import AlarmRegister
 from gateway.features.alarms.views import AlarmPages
 

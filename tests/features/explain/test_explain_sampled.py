@@ -11,8 +11,8 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.quality import GOOD
 from gateway.core.snapshot import Reading
-from gateway.features.explain.api import Question
 from gateway.features.explain.guide import Guide
+from gateway.features.explain.payloads import Question
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 

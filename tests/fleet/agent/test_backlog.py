@@ -5,13 +5,13 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from gateway.api.refused import RefusedList, RefusedTopicView
 from gateway.features.documents.router import QueueStatus
 from gateway.features.documents.views import queue_view
 from gateway.fleet.agent.backlog import Component, RefusedMessages
 from gateway.fleet.agent.observation import Status, _condition_of
 from gateway.fleet.condition import Condition
 from gateway.fleet.condition_text import format_condition
+from gateway.pipeline.views.refused import RefusedList, RefusedTopicView
 
 NOW = "2026-01-01T12:00:00.123456789Z"
 

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from gateway.aio.control_socket import SOCKET
 from gateway.api.http import HttpServer
-from gateway.api.operators import InterventionList, OverrideRequest, override_request_of
+from gateway.api.operators import override_request_of
 from gateway.cli.operators import ask
 from gateway.core.errors import GatewayError
 from gateway.core.point import Layout, Point, ValueType
@@ -25,6 +25,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.interventions import FILE, InterventionFile
 from gateway.pipeline.commands.overrides import ManualOverrides
+from gateway.pipeline.views.interventions import InterventionList, OverrideRequest
 from tests.api.fake_source import FakeSource
 from tests.patience import patience
 from tests.pipeline.flow.hub_rig import Rig, S, stream

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.api.lines import LineView
 from gateway.cli.uplinks import lines_of
+from gateway.pipeline.views.lines import LineView
 from tests.pipeline.plan.site_errors import errors_in
 
 PAGE = (Path(__file__).parents[3] / "docs" / "slow-lines.md").read_text()

@@ -13,10 +13,10 @@ import msgspec
 
 from gateway.core.alarms import GONE, AlarmPriority, AlarmState
 from gateway.core.quality import BAD
-from gateway.features.alarms.api import alarm_view
 from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.coverage import AlarmFilter
 from gateway.features.alarms.notifications.outbox import Outbox, Piece, What
+from gateway.features.alarms.payloads import alarm_view
 
 Find: TypeAlias = Callable[[str], AlarmState | None]
 

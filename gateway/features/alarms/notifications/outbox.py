@@ -15,7 +15,7 @@ import msgspec
 
 from gateway.core.alarms import AlarmPriority
 from gateway.core.clock import NS_PER_S
-from gateway.features.alarms.api import AlarmView
+from gateway.features.alarms.payloads import AlarmView
 
 # Limit (Notifications): Alarms in one message.
 # Beyond: The worst are sent first, and the others follow in the next messages.

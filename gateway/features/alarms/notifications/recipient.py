@@ -21,11 +21,11 @@ from gateway.core.components import (
     ComponentState,
     component_id,
 )
-from gateway.features.alarms.api import RecipientStatus
+from gateway.core.figures import rfc3339
 from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.ledger import Find, Ledger, Now, SavedLedger
 from gateway.features.alarms.notifications.mail import Rejection
-from gateway.pipeline.views.source import rfc3339
+from gateway.features.alarms.payloads import RecipientStatus
 
 FAILING_AFTER: Final = 2  # consecutive failures that raise an alarm
 MQTT_STALL_NS: Final = 2 * STALL_NS  # so that its uplink notices a silent broker first

@@ -5,18 +5,27 @@ Only over the control socket: whoever may use it may know who the patients are.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Final, Literal, Protocol
+from functools import partial
+from typing import TYPE_CHECKING, Final, Literal, Protocol
 from urllib.parse import parse_qs
 
 import msgspec
 
-from gateway.api.answers import Pending, Response, refusal
-from gateway.api.lists import not_allowed
+from gateway.api.handlers import (
+    bad_request,
+    explain_list,
+    not_served,
+)
 from gateway.api.query import (
     signed_by,
 )
+from gateway.api.request import Answer, Listener, Refused, Request, answer
+from gateway.api.route import Fallback, Route
 from gateway.config.time_parsing import moment_ns
+from gateway.core.role import Role
+
+if TYPE_CHECKING:  # the command line imports this module
+    from gateway.api.ports import Ports
 
 PATH: Final = "/v1/patients"
 ACTIONS: Final = ("confirm", "release")
@@ -53,40 +62,56 @@ class PatientRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PatientSource(Protocol):
-    """What answers come from."""
+    """The assignments of devices to patients. Both methods write to the audit first, and raise `Refused`."""
 
-    def look(self, *, by: str, answer: Callable[[Response], None]) -> None:
-        """Answer the list, once it is written down who looked."""
+    async def look(self, *, by: str) -> DeviceList:
+        """Return the list."""
         ...
 
-    def execute(self, request: PatientRequest, answer: Callable[[Response], None]) -> None:
-        """Do it, and answer later."""
+    async def execute(self, request: PatientRequest) -> DeviceList:
+        """Change an assignment, and return the list."""
         ...
 
 
-def answer_patients(
-    source: PatientSource, now_ns: int, method: bytes, path: str, query: str, who: str
-) -> Response | Pending:
-    """The answer to a request for `PATH`. `who`: empty for who may only look, and may not look here."""
-    if path != PATH:
-        return refusal(404, f"nothing at {path}, expected {PATH}")
-    if not who:
-        return refusal(
-            403, "patients are known only to who comes by the socket `control` in the state directory"
-        )
-    if method in {b"GET", b"HEAD"}:
-        pending = Pending(is_brief=True)
-        source.look(by=who, answer=pending.answer)
-        return pending
-    if method != b"PUT":
-        return not_allowed(method)
-    try:
-        request = request_of(query, now_ns, who=who)
-    except ValueError as error:
-        return refusal(400, str(error))
-    pending = Pending(is_brief=True)
-    source.execute(request, pending.answer)
-    return pending
+class _DocumentService(Protocol):
+    """The service `documents`."""
+
+    def patient_source(self) -> PatientSource | None: ...
+
+
+def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
+    """Return the routes."""
+
+    def source(request: Request) -> PatientSource:
+        service = ports.service(_DocumentService)
+        patients = None if service is None else service.patient_source()
+        if patients is None:
+            raise not_served(request)
+        return patients
+
+    async def show(request: Request) -> Answer:
+        return answer(await source(request).look(by=request.caller.name))
+
+    async def change(request: Request) -> Answer:
+        patients = source(request)
+        with bad_request():
+            wanted = request_of(request.query, ports.clock.wall_ns(), who=request.caller.name)
+        return answer(await patients.execute(wanted))
+
+    def explain(request: Request) -> Refused:
+        source(request)
+        if request.path == PATH and request.listener is not Listener.SOCKET:
+            return Refused(
+                403, "patients are known only to who comes by the socket `control` in the state directory"
+            )
+        return explain_list(request, PATH)
+
+    route = partial(Route, path="/patients", role=Role.OPERATOR, served=Listener.SOCKET, gives=DeviceList)
+    return (
+        route(method="GET", handle=show, summary="Which device measures which patient."),
+        route(method="PUT", handle=change, summary="Confirm or release the patient of a device."),
+        Fallback(PATH, explain),
+    )
 
 
 def request_of(query: str, now_ns: int, *, who: str) -> PatientRequest:

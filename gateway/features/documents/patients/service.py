@@ -13,13 +13,13 @@ from gateway.config.patients import PatientsSection
 from gateway.core.clock import Clock
 from gateway.core.document import DocumentKind
 from gateway.core.errors import StorageError
+from gateway.core.figures import rfc3339
 from gateway.core.patients import Patient, TellsAdmissions
 from gateway.core.tasks import RunInThread
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.features.documents.patients.api import DeviceList, DeviceView, PatientRequest
 from gateway.features.documents.patients.register import PatientRegister
-from gateway.pipeline.views.source import rfc3339
 
 
 class PatientLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

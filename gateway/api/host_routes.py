@@ -1,0 +1,35 @@
+"""The routes of the gateway itself that `/v1` serves. `/api/v1` serves some of the same declarations."""
+
+from __future__ import annotations
+
+from gateway.aio.threads import Worker
+from gateway.api.commands import CommandResource
+from gateway.api.http_commands import HttpCommands
+from gateway.api.http_frames import frame_routes
+from gateway.api.lines import line_routes
+from gateway.api.monitoring import StatusResource, history_routes
+from gateway.api.operators import intervention_routes
+from gateway.api.ports import Configuration, Ports
+from gateway.api.refused import refused_routes
+from gateway.api.reload import reload_routes
+from gateway.api.route import Fallback, Route
+from gateway.pipeline.commands.dispatcher import CommandDispatcher
+from gateway.pipeline.commands.overrides import ManualOverrides
+from gateway.pipeline.status.history import HistoryService
+from gateway.pipeline.status.status import Status
+
+
+def host_routes(ports: Ports, worker: Worker) -> tuple[Route | Fallback, ...]:
+    """Return the routes. `worker` encodes large responses."""
+    status = ports.host(Status)
+    commands = HttpCommands(ports.host(CommandDispatcher), clock=ports.clock, launch=ports.supervisor.launch)
+    return (
+        *StatusResource(status, worker).routes(),
+        *history_routes(ports.host(HistoryService), worker, lambda: ports.site().time_zone),
+        *frame_routes(status),
+        *intervention_routes(ports.host(ManualOverrides)),
+        *CommandResource(commands).routes(),
+        *line_routes(ports),
+        *refused_routes(ports),
+        *reload_routes(ports.host(Configuration), worker),
+    )

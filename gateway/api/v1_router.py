@@ -1,0 +1,164 @@
+"""Passes the requests of the HTTP service and the control socket to their routes."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Final, cast
+from urllib.parse import unquote
+
+import msgspec
+
+from gateway.api.handlers import not_allowed, not_served
+from gateway.api.request import Answer, Listener, Refused, Request
+from gateway.api.route import Route, Upload
+from gateway.api.route_table import RouteTable
+from gateway.core.errors import InvariantError
+from gateway.core.tasks import Launch
+
+_log = logging.getLogger("gateway.api")
+
+
+class Pending:
+    """A response that comes later, on the event loop."""
+
+    def __init__(self, *, is_brief: bool = False, give_up: Callable[[], object] = lambda: None) -> None:
+        """With `is_brief`, a client that has closed its sending side still gets the response."""
+        self.is_brief: Final = is_brief
+        self.give_up: Final = give_up  # called when the client has left
+        self._send: Callable[[Answer], None] | None = None
+        self._response: Answer | None = None
+
+    def send(self, response: Answer) -> None:
+        """Deliver the response."""
+        if self._send is None:
+            self._response = response
+        else:
+            self._send(response)
+
+    def then(self, send: Callable[[Answer], None]) -> None:
+        """Call `send` with the response, at once if it is there already."""
+        self._send = send
+        if self._response is not None:
+            send(self._response)
+
+
+class V1Router:
+    """Serves a route only on the listeners that it declares. Errors have the form `{"error": …}`."""
+
+    def __init__(self, table: RouteTable, launch: Launch) -> None:
+        self.table: Final = table
+        self._launch: Final = launch
+
+    def expects(self, request: Request) -> tuple[int, bool]:
+        """Return the size limit of the request's body on the HTTP service, and whether it is an upload."""
+        try:
+            routes = [route for route, _ in self._matches(request.path) if request.listener in route.served]
+        except Refused:  # `answer` reports it
+            return 0, False
+        is_upload = any(route.takes_upload and route.method == request.method for route in routes)
+        return max((route.body_bytes_max for route in routes), default=0), is_upload
+
+    def answer(self, request: Request) -> Answer | Pending:
+        """Return the response to a complete request. Never raises."""
+        try:
+            route, request = self._find(request)
+            result = route.handle(request)
+            if isinstance(result, Answer):
+                return result
+            if isinstance(result, asyncio.Future):
+                return self._await_future(result, request, is_brief=not route.is_slow)
+            pending = Pending(is_brief=not route.is_slow)
+            self._launch("request", self._respond(cast("Awaitable[Answer]", result), request, pending))
+        except Exception as error:  # noqa: BLE001 - a failed request must not stop the gateway; it is logged
+            return self._error(error, request)
+        return pending
+
+    def begin_upload(self, request: Request) -> Answer | Upload:
+        """Return the receiver of an upload that `expects` has announced, or an error. Never raises."""
+        try:
+            route, request = self._find(request)
+            return cast("Upload", route.handle(request))
+        except Exception as error:  # noqa: BLE001 - as in `answer`
+            return self._error(error, request)
+
+    def finish_upload(self, upload: Upload, request: Request) -> Pending:
+        """Return the response to an upload whose last piece has arrived."""
+        pending = Pending(give_up=upload.abort)
+        self._launch("request", self._respond(upload.finish(), request, pending))
+        return pending
+
+    def _find(self, request: Request) -> tuple[Route, Request]:
+        """Return the route, and the request with the route's variables. Raises `Refused`."""
+        route = self.table.exact(request.method, request.path)
+        if route is not None and request.listener in route.served:
+            return route, request
+        matches = list(self._matches(request.path))
+        for route, values in matches:
+            if request.listener in route.served and request.method in _methods_of(route):
+                variables = self.table.variables(route, map(unquote, values))
+                return route, msgspec.structs.replace(request, variables=variables)
+        if (fallback := self.table.fallback(request.path)) is not None:
+            raise fallback.explain(request)
+        raise _explain(request, [route for route, _ in matches])
+
+    def _matches(self, path: str) -> Iterator[tuple[Route, list[str]]]:
+        if not path.startswith("/"):
+            return
+        for routes, values in self.table.matches(path.split("/")[1:]):
+            for route in routes.values():
+                if all(values) or (route.v1_path or route.path).endswith("*}"):
+                    yield route, values
+
+    def _await_future(
+        self, future: asyncio.Future[Answer], request: Request, *, is_brief: bool
+    ) -> Answer | Pending:
+        if future.done():
+            return future.result()
+        pending = Pending(is_brief=is_brief, give_up=future.cancel)
+
+        def done(_: object) -> None:
+            if not future.cancelled():
+                error = future.exception()
+                pending.send(future.result() if error is None else self._error(error, request))
+
+        future.add_done_callback(done)
+        return pending
+
+    async def _respond(self, work: Awaitable[Answer], request: Request, pending: Pending) -> None:
+        try:
+            response = await work
+        except asyncio.CancelledError:
+            pending.send(Refused(503, "the gateway stopped during the request").v1_answer())
+            raise
+        except Exception as error:
+            pending.send(self._error(error, request))
+            if isinstance(error, InvariantError):
+                raise
+        else:
+            pending.send(response)
+
+    def _error(self, error: BaseException, request: Request) -> Answer:
+        if isinstance(error, Refused):
+            return error.v1_answer()
+        where = {"path": request.path}
+        if feature := self.table.feature_of(request.path):
+            where["feature"] = feature
+        _log.error("cannot answer a request", extra=where, exc_info=error)
+        return Refused(500, f"{request.path} failed; the log of the gateway has the details").v1_answer()
+
+
+def _methods_of(route: Route) -> tuple[str, ...]:
+    return ("GET", "HEAD") if route.method == "GET" and route.allows_head else (route.method,)
+
+
+def _explain(request: Request, at_path: list[Route]) -> Refused:
+    """Return why none of the routes at a path serves the request."""
+    if not at_path:
+        return not_served(request)
+    if any(request.method in _methods_of(route) and Listener.SOCKET in route.served for route in at_path):
+        return Refused(403, f"{request.path} is served on the socket `control` in the state directory")
+    expected = " or ".join(route.method for route in at_path)
+    allowed = ", ".join(method for route in at_path for method in _methods_of(route))
+    return not_allowed(f"{request.method} is not served here, expected {expected}", allowed)

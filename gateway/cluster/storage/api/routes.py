@@ -1,0 +1,88 @@
+"""`/applications` and `/sites`. The storage service answers both."""
+
+from __future__ import annotations
+
+from typing import Final, Protocol
+from urllib.parse import parse_qs
+
+import msgspec
+
+from gateway.api.handlers import not_served
+from gateway.api.ports import Ports
+from gateway.api.request import Answer, Listener, ProblemDetails, Refused, Request
+from gateway.api.route import Fallback, Route
+from gateway.cluster.storage.api.applications import ApplicationRoutes
+from gateway.cluster.storage.api.lead_routes import LeadRoutes
+from gateway.cluster.storage.api.verification_routes import VerificationRoutes
+from gateway.core.role import Role
+
+_ON_SOCKET: Final = {
+    "/applications": ("GET", "POST"),
+    "/applications/{rest*}": ("POST", "PATCH", "DELETE"),
+    "/sites": ("GET",),
+    "/sites/{rest*}": ("GET", "POST"),
+}
+
+
+class _Storage(Protocol):
+    """The service `storage`."""
+
+    async def ask_process(self, method: str, path: str, body: bytes, by: str) -> Answer: ...
+
+
+def console_routes(ports: Ports) -> tuple[Route, ...]:
+    """Return the routes of `/api/v1`, which validate and audit a request before they pass it on."""
+    from gateway.api.management.parts import management  # the control socket does not need it
+
+    async def ask(method: str, path: str, body: bytes, by: str) -> Answer:
+        storage = ports.service(_Storage, running_only=False)
+        if storage is None:
+            return Refused(404, "the configuration of this gateway has no section `storage`").answer()
+        return await storage.ask_process(method, path, body, by)
+
+    audit = management(ports).audit
+    return (
+        *ApplicationRoutes(ask, audit).routes(),
+        *LeadRoutes(ask, audit).routes(),
+        *VerificationRoutes(ask, audit).routes(),
+    )
+
+
+def socket_routes(ports: Ports) -> tuple[Route | Fallback, ...]:
+    """Return the routes for `gateway app` and `gateway cluster`. The parameter `body` holds the JSON."""
+
+    async def pass_on(request: Request) -> Answer:
+        storage = ports.service(_Storage)
+        if storage is None:
+            raise not_served(request)
+        body = parse_qs(request.query).get("body", [""])[-1].encode()
+        path, by = request.path.removeprefix("/v1"), f"terminal:{request.caller.name}"
+        response = await storage.ask_process(request.method, path, body, by)
+        if response.code >= 300:
+            raise Refused(response.code, msgspec.json.decode(response.body, type=ProblemDetails).detail)
+        return Answer(200, response.body or b"{}")
+
+    def explain(request: Request) -> Refused:
+        if ports.service(_Storage) is None:
+            return not_served(request)
+        if request.listener is not Listener.SOCKET:
+            return Refused(403, "this is shown and changed by the socket `control` of the state")
+        return Refused(404, f"nothing at {request.method} {request.path.removeprefix('/v1'):.200}")
+
+    return (
+        *(
+            Route(
+                method=method,
+                path=path,
+                role=Role.ADMINISTRATOR,
+                handle=pass_on,
+                summary="Pass a request on to the storage service.",
+                served=Listener.SOCKET,
+                allows_head=False,
+            )
+            for path, methods in _ON_SOCKET.items()
+            for method in methods
+        ),
+        Fallback("/v1/applications", explain),
+        Fallback("/v1/sites", explain),
+    )
