@@ -13,11 +13,11 @@ from drivers.fhir.definitions import resource
 from drivers.fhir.rest import client as fhir_client
 from drivers.fhir.rest import http_client
 from drivers.fhir.rest.address import read_address
-from drivers.fhir.rest.http_session import HttpSession
 from drivers.hl7.client import MllpClient
 from drivers.s7.iso import IsoConnection
 from gateway.aio.clock import SystemClock
 from gateway.aio.exchange import ResponseTooLarge
+from gateway.aio.http.client_session import ClientSession
 from gateway.aio.tls import TlsFiles, trusting
 from gateway.api.management import openid
 from gateway.api.management.wire import S3Settings
@@ -62,8 +62,8 @@ def test_fhir_does_not_parse_an_oversized_resource() -> None:
 
 
 def test_fhir_releases_an_unfinished_response_with_the_connection() -> None:
-    session = HttpSession(body_bytes_max=1000)
-    session.ask("GET", "/", [("Host", "ehr")], b"")
+    session = ClientSession(body_bytes_max=1000)
+    session.request("GET", "/", [("Host", "ehr")], b"")
     session.receive(OK + b"Content-Length: 900\r\n\r\n" + bytes(800), 0)
     assert session.lost(0) == []
     assert not session._body

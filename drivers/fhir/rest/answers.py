@@ -5,8 +5,8 @@ from __future__ import annotations
 from email.utils import parsedate_to_datetime
 from typing import Final
 
-from drivers.fhir.rest.http_session import Answer
 from drivers.fhir.rest.outcomes import read_outcome, summary
+from gateway.aio.http.client_session import HttpResponse
 from gateway.core.errors import LinkError
 
 LATER: Final = frozenset({408, 425, 429, 500, 502, 503, 504, 507})
@@ -23,7 +23,7 @@ class TryLater(LinkError):
         self.wait_s: Final = wait_s
 
 
-def refusal_in(answer: Answer, *, now_s: float) -> str | None:
+def refusal_in(answer: HttpResponse, *, now_s: float) -> str | None:
     """None: it is done. Raises `LinkError` where the resource has to be sent again.
 
     The reason has codes and places, and no texts of the server, which may be a patient's.
@@ -31,12 +31,12 @@ def refusal_in(answer: Answer, *, now_s: float) -> str | None:
     if 200 <= answer.status < 300:
         if "html" in answer.headers.get("content-type", "").lower():  # of a login page or a proxy
             raise LinkError(
-                f"found a page for people ({answer.words}): is the address that of a FHIR server?"
+                f"found a page for people ({answer.status_text}): is the address that of a FHIR server?"
             )
         return None
     outcome = read_outcome(answer.body)
     said = "" if outcome is None else summary(outcome)
-    reason = f"the server answers {answer.words}{said and f': {said}'}"
+    reason = f"the server answers {answer.status_text}{said and f': {said}'}"
     if answer.status in LATER:
         raise TryLater(reason, _wait_s(answer.headers.get("retry-after", ""), now_s))
     if answer.status == 401 or "insufficient_scope" in answer.headers.get("www-authenticate", ""):

@@ -10,9 +10,10 @@ from urllib.parse import quote, urlsplit
 from drivers.fhir.definitions.resource import Resource, UnreadableResource, read_json
 from drivers.fhir.rest.address import WebAddress, read_address
 from drivers.fhir.rest.answers import refusal_in
-from drivers.fhir.rest.http_client import HttpClient, NoAnswer
-from drivers.fhir.rest.http_session import Answer
+from drivers.fhir.rest.http_client import client_for
 from drivers.fhir.rest.tokens import TokenSource
+from gateway.aio.http.async_client import NoResponse
+from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.tls import TlsFiles
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError, RemoteProtocolError
@@ -44,16 +45,11 @@ class FhirClient:
         self._tokens: Final = tokens
         self._timeout_s: Final = timeout_s
         self._clock: Final = clock
-        self._http: Final = HttpClient(
-            base.host,
-            tls if base.scheme == "https" else None,
-            clock=clock,
-            answer_bytes_max=ANSWER_BYTES_MAX,
-        )
+        self._http: Final = client_for(base, tls=tls, clock=clock, body_bytes_max=ANSWER_BYTES_MAX)
 
     async def ask(
         self, method: str, path: str, headers: Mapping[str, str] | None = None, body: bytes = b""
-    ) -> Answer:
+    ) -> HttpResponse:
         """`path`: behind the base, such as `Patient/1`; empty for the base itself.
 
         A token that the server does not take any more is fetched anew, once. A redirect is refused: whoever
@@ -91,7 +87,7 @@ class FhirClient:
 
     # Parts
 
-    def _page(self, answer: Answer) -> Resource:
+    def _page(self, answer: HttpResponse) -> Resource:
         """Of a search. Raises `LinkError` and `RemoteProtocolError`."""
         refusal = refusal_in(answer, now_s=self._clock.wall_ns() / 1e9)
         if refusal is not None:
@@ -104,7 +100,7 @@ class FhirClient:
             raise RemoteProtocolError(f"{self.base} answers a search with something else than a Bundle")
         return bundle
 
-    async def _ask(self, method: str, path: str, headers: Mapping[str, str], body: bytes) -> Answer:
+    async def _ask(self, method: str, path: str, headers: Mapping[str, str], body: bytes) -> HttpResponse:
         fields = {"Host": self.base.authority, "Accept": JSON, "User-Agent": "edge-gateway", **headers}
         if body:
             fields.setdefault("Content-Type", f"{JSON}; charset=utf-8")
@@ -113,12 +109,12 @@ class FhirClient:
         separator = "" if path.startswith("?") or not path else "/"
         target = f"{self.base.path}{separator}{path}" or "/"
         try:
-            return await self._http.ask(method, target, fields.items(), body, timeout_s=self._timeout_s)
-        except NoAnswer as lost:
+            return await self._http.request(method, target, fields.items(), body, timeout_s=self._timeout_s)
+        except NoResponse as lost:
             if not lost.was_kept or method != "GET":
                 raise
         await asyncio.sleep(0)  # it had closed a connection that was idle: nothing is wrong with it
-        return await self._http.ask(method, target, fields.items(), body, timeout_s=self._timeout_s)
+        return await self._http.request(method, target, fields.items(), body, timeout_s=self._timeout_s)
 
     def _path_of(self, url: str) -> str:
         """Of the next page, which must be on the same server: the token goes there."""

@@ -16,8 +16,6 @@ from drivers.fhir.definitions.resource import ID, Resource, UnreadableResource, 
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.answers import refusal_in
 from drivers.fhir.rest.client import FhirClient
-from drivers.fhir.rest.http_client import NoAnswer
-from drivers.fhir.rest.http_session import Answer
 from drivers.fhir.rest.recent_writes import RecentWrites
 from drivers.fhir.rest.remote_state import RemoteState
 from drivers.fhir.rest.resources import (
@@ -44,6 +42,8 @@ from drivers.fhir.studies import (
 )
 from drivers.fhir.updates.completion import complete, needs_completion
 from drivers.fhir.updates.server_state import UpdateRefused
+from gateway.aio.http.async_client import NoResponse
+from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.patient_thread import PatientThread
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
@@ -110,7 +110,7 @@ class ResourceDelivery:
         item = Item(resource, data, mark, may_be_there)
         try:
             return await self._deliver(type_, item)
-        except NoAnswer as lost:
+        except NoResponse as lost:
             if not lost.was_kept:
                 raise
             await asyncio.sleep(SETTLE_S)
@@ -193,7 +193,7 @@ class ResourceDelivery:
 
     async def _write(
         self, method: str, path: str, resource: Resource, data: bytes, conditions: dict[str, str]
-    ) -> Answer:
+    ) -> HttpResponse:
         """A write; one that refers to others by their identifiers goes as a transaction."""
         if not has_conditional_references(resource):
             return await self._client.ask(method, path, conditions, data)
@@ -203,7 +203,9 @@ class ResourceDelivery:
         bundle = write_json({"resourceType": "Bundle", "type": "transaction", "entry": [entry]})
         answer = await self._client.ask("POST", "", {}, bundle)
         statuses = [status for status, _ in _entries(answer)] if answer.status == 200 else []
-        return Answer(status=statuses[0], headers=answer.headers, body=answer.body) if statuses else answer
+        return (
+            HttpResponse(status=statuses[0], headers=answer.headers, body=answer.body) if statuses else answer
+        )
 
     async def _send_updates(self, item: Item) -> str | None:
         """Complete a transaction from the server's state and send it; start again after a conflict."""
@@ -280,7 +282,7 @@ class ResourceDelivery:
         refused = [
             reason
             for status, outcome in answers
-            if (reason := self._refusal(Answer(status=status, body=outcome)))
+            if (reason := self._refusal(HttpResponse(status=status, body=outcome)))
         ]
         if refused:
             return f"{len(refused)} of {len(entries)} entries: {refused[0]}"
@@ -324,7 +326,7 @@ class ResourceDelivery:
                 return self._refusal(answer)
         raise LinkError("the server has a newer version of the study each time: somebody else changes it")
 
-    def _refusal(self, answer: Answer) -> str | None:
+    def _refusal(self, answer: HttpResponse) -> str | None:
         refusal = refusal_in(answer, now_s=self._clock.wall_ns() / 1e9)
         if refusal is not None:
             self.refused_with = answer.body
@@ -363,7 +365,7 @@ def _difference(type_: str, resource: Resource, found: list[Resource]) -> str | 
     )
 
 
-def _entries(answer: Answer) -> list[tuple[int, bytes]]:
+def _entries(answer: HttpResponse) -> list[tuple[int, bytes]]:
     """(status, OperationOutcome) of each entry of a response to a bundle."""
     try:
         bundle = read_json(answer.body)

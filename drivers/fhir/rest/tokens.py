@@ -17,8 +17,8 @@ import msgspec
 
 from drivers.fhir.rest.address import WebAddress, read_address
 from drivers.fhir.rest.http_client import ask_once
-from drivers.fhir.rest.http_session import Answer
 from drivers.fhir.rest.jwt import read_private_key, sign
+from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.tls import TlsFiles
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.core.clock import Clock
@@ -120,8 +120,8 @@ class TokenSource:
         found = _object(answer).get("token_endpoint")
         if answer.status != 200 or not isinstance(found, str):
             raise LinkError(
-                f"{self._base} does not say where tokens are ({answer.words}): write `token_url` into the "
-                "configuration"
+                f"{self._base} does not say where tokens are ({answer.status_text}): write `token_url` "
+                "into the configuration"
             )
         try:
             address = read_address(found)
@@ -132,7 +132,7 @@ class TokenSource:
         return address
 
 
-def _object(answer: Answer) -> Mapping[str, Any]:
+def _object(answer: HttpResponse) -> Mapping[str, Any]:
     try:
         found = json.loads(answer.body)
     except (ValueError, RecursionError):
@@ -140,8 +140,8 @@ def _object(answer: Answer) -> Mapping[str, Any]:
     return found if isinstance(found, dict) else {}
 
 
-def _refusal(answer: Answer, said: Mapping[str, Any]) -> str:
+def _refusal(answer: HttpResponse, said: Mapping[str, Any]) -> str:
     """`401 Unauthorized, invalid_client: …`: RFC 6749, 5.2."""
     error, why = said.get("error"), said.get("error_description")
     more = ": ".join(one[:200] for one in (error, why) if isinstance(one, str) and one.isprintable())
-    return ", ".join(filter(None, (answer.words, more)))
+    return ", ".join(filter(None, (answer.status_text, more)))

@@ -62,7 +62,7 @@ async def remove_labels(labels: Mapping[str, list[Resource]], client: FhirClient
         if answer.status >= 300 and answer.status not in LATER and answer.status != 401:
             return (
                 f"the update is stored, but the server keeps a security label of the {path.split('/')[0]}: "
-                f"it answers {answer.words} to $meta-delete"
+                f"it answers {answer.status_text} to $meta-delete"
             )
         refusal_in(answer, now_s=clock.wall_ns() / 1e9)  # raises if the request has to be retried
     return None

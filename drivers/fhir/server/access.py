@@ -134,6 +134,6 @@ class AccessControl:
         if answer.status == 404:
             return {}
         if answer.status != 200:
-            raise LinkError(f"{address} answers {answer.words}")
+            raise LinkError(f"{address} answers {answer.status_text}")
         found = json.loads(answer.body)
         return found if isinstance(found, dict) else {}

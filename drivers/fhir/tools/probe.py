@@ -18,10 +18,10 @@ from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.address import WebAddress
 from drivers.fhir.rest.client import FhirClient
 from drivers.fhir.rest.delivery import ResourceDelivery
-from drivers.fhir.rest.http_session import Answer
 from drivers.fhir.rest.outcomes import read_outcome
 from drivers.fhir.rest.tokens import Credentials, TokenSource
 from gateway.aio.clock import SystemClock
+from gateway.aio.http.client_session import HttpResponse
 from gateway.aio.patient_thread import PatientThread
 from gateway.aio.tls import TlsFiles
 from gateway.config.whole_file import read_whole
@@ -153,9 +153,9 @@ def _types(statement: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
         yield str(one.get("type")), ", ".join(words).replace("search-type", "search"), shown
 
 
-def _tell_refusal(answer: Answer) -> int:
+def _tell_refusal(answer: HttpResponse) -> int:
     """Also its texts: whoever asked sees them, and no log."""
-    echo(f"the server answers {answer.words}", err=True)
+    echo(f"the server answers {answer.status_text}", err=True)
     for issue in (read_outcome(answer.body) or {}).get("issue") or ():
         text = issue.get("diagnostics") or _dict(issue.get("details")).get("text") or ""
         places = ", ".join(map(str, issue.get("expression") or issue.get("location") or ()))
@@ -163,7 +163,7 @@ def _tell_refusal(answer: Answer) -> int:
     return 1
 
 
-def _resource(answer: Answer) -> dict[str, Any]:
+def _resource(answer: HttpResponse) -> dict[str, Any]:
     try:
         return read_json(answer.body)
     except UnreadableResource:

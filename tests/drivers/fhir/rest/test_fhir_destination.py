@@ -9,7 +9,7 @@ import socket
 import pytest
 
 from drivers.fhir.rest.answers import TryLater
-from drivers.fhir.rest.http_session import HttpSession
+from gateway.aio.http.client_session import ClientSession
 from gateway.core.errors import LinkError, RemoteProtocolError
 from tests.dead_port import dead_port
 from tests.drivers.fhir.rest.fhir_servers import (
@@ -395,11 +395,11 @@ def test_a_login_page_is_no_delivery() -> None:
 
 def test_an_answer_that_nobody_asked_for_counts_for_no_request() -> None:
     """Proxies send 408 before they close a connection that is idle."""
-    session = HttpSession(body_bytes_max=1000)
+    session = ClientSession(body_bytes_max=1000)
     with pytest.raises(RemoteProtocolError, match="408 that nobody asked for"):
         session.receive(b"HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n", 0)
-    asking = HttpSession(body_bytes_max=1000)
-    asking.ask("GET", "/", [("Host", "x")], b"")
+    asking = ClientSession(body_bytes_max=1000)
+    asking.request("GET", "/", [("Host", "x")], b"")
     assert [one.status for one in asking.receive(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", 0)] == [200]
 
 

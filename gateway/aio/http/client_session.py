@@ -1,4 +1,4 @@
-"""One connection to a web server, without I/O: requests out, answers in, one after the other. h11 parses."""
+"""The client side of an HTTP/1.1 connection, without I/O or timers, for one request at a time."""
 
 from __future__ import annotations
 
@@ -14,29 +14,29 @@ from gateway.core.errors import RemoteProtocolError
 HEADER_BYTES_MAX: Final = 65_536
 
 
-class Answer(msgspec.Struct, frozen=True, kw_only=True):
-    """What a server said. Names of header fields are in lower case."""
+class HttpResponse(msgspec.Struct, frozen=True, kw_only=True):
+    """A response with its body. Field names are in lower case."""
 
     status: int
     headers: Mapping[str, str] = {}
     body: bytes = b""
 
     @property
-    def words(self) -> str:
-        """`404 Not Found`: the standard's words, for a server's own may have anything in them."""
+    def status_text(self) -> str:
+        """Such as `404 Not Found`. The server's own reason phrase is ignored: it could contain anything."""
         try:
             return f"{self.status} {HTTPStatus(self.status).phrase}"
         except ValueError:
             return str(self.status)
 
 
-class HttpSession:
-    """Implements `Session`, whose events are answers."""
+class ClientSession:
+    """Implements `Session`, whose events are responses."""
 
     ignores_sent = True
 
     def __init__(self, *, body_bytes_max: int) -> None:
-        """`body_bytes_max`: of an answer. The connection of a longer one is closed."""
+        """A response body above `body_bytes_max` raises `RemoteProtocolError`."""
         self._http: Final = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEADER_BYTES_MAX)
         self._body_bytes_max: Final = body_bytes_max
         self._to_send: list[bytes] = []
@@ -48,7 +48,7 @@ class HttpSession:
         """Whether the next request may go out on this connection."""
         return self._http.our_state is h11.IDLE
 
-    def ask(self, method: str, target: str, headers: Iterable[tuple[str, str]], body: bytes) -> None:
+    def request(self, method: str, target: str, headers: Iterable[tuple[str, str]], body: bytes) -> None:
         """Queue a request."""
         fields = [*headers]
         if body or method in {"POST", "PUT", "PATCH"}:
@@ -61,7 +61,7 @@ class HttpSession:
 
     # Session
 
-    def receive(self, data: bytes, now_ns: int, source: object = None) -> list[Answer]:  # noqa: ARG002 - as the interface has it
+    def receive(self, data: bytes, now_ns: int, source: object = None) -> list[HttpResponse]:  # noqa: ARG002 - required by the interface
         """As `Session.receive`."""
         self._http.receive_data(data)
         return self._events()
@@ -71,33 +71,33 @@ class HttpSession:
         queued, self._to_send = self._to_send, []
         return queued
 
-    def sent(self, now_ns: int) -> list[Answer]:  # noqa: ARG002 - as above
+    def sent(self, now_ns: int) -> list[HttpResponse]:  # noqa: ARG002 - as above
         """Never called: see `ignores_sent`."""
         return []
 
-    def lost(self, now_ns: int) -> list[Answer]:  # noqa: ARG002 - as above
-        """An answer without a length ends with its connection (RFC 9112, 6.3)."""
+    def lost(self, now_ns: int) -> list[HttpResponse]:  # noqa: ARG002 - as above
+        """A response without a length ends with its connection (RFC 9112, 6.3)."""
         try:
             self._http.receive_data(b"")
             return self._events()
-        except (RemoteProtocolError, RuntimeError):  # in the middle of an answer, or closed before
+        except (RemoteProtocolError, RuntimeError):  # in the middle of a response, or closed before
             return []
         finally:  # the session is part of a reference cycle, which may be collected much later
             self._head, self._body = None, bytearray()
             self._to_send.clear()
 
     def deadline_ns(self) -> int | None:
-        """None: whoever asks keeps the time."""
+        """Return None: the caller runs the timeout."""
         return None
 
-    def on_deadline(self, now_ns: int) -> list[Answer]:  # noqa: ARG002 - as above
+    def on_deadline(self, now_ns: int) -> list[HttpResponse]:  # noqa: ARG002 - as above
         """Never called."""
         return []
 
-    # Parts
+    # Parsing
 
-    def _events(self) -> list[Answer]:
-        answers: list[Answer] = []
+    def _events(self) -> list[HttpResponse]:
+        responses: list[HttpResponse] = []
         while True:
             try:
                 event = self._http.next_event()
@@ -114,14 +114,14 @@ class HttpSession:
                     self._head, self._body = None, bytearray()
                     raise RemoteProtocolError(f"an answer of more than {self._body_bytes_max} bytes")
             elif isinstance(event, h11.EndOfMessage) and self._head is not None:
-                answers.append(_answer(self._head, bytes(self._body)))
+                responses.append(_response(self._head, bytes(self._body)))
                 self._head, self._body = None, bytearray()
                 if self._http.our_state is h11.DONE and self._http.their_state is h11.DONE:
                     self._http.start_next_cycle()
             elif not isinstance(event, h11.InformationalResponse):
-                return answers  # nothing more now, or nothing ever
+                return responses  # more data is needed, or the connection has ended
 
 
-def _answer(head: h11.Response, body: bytes) -> Answer:
+def _response(head: h11.Response, body: bytes) -> HttpResponse:
     headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in head.headers}
-    return Answer(status=head.status_code, headers=headers, body=body)
+    return HttpResponse(status=head.status_code, headers=headers, body=body)
