@@ -97,7 +97,7 @@ class Caller:
                 response = Response(status=500)
             if response.status < 400:
                 self._connection.mark_valid()
-            following = self.session.answer(response, is_head=one.method == "HEAD")
+            following = self.session.answer(response)
             self._connection.flush()
             if response.told is not None and not self._is_gone:
                 response.told()

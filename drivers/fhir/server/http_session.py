@@ -1,4 +1,4 @@
-"""The server's end of an HTTP connection, without I/O: requests in, answers out, in turn. h11 parses."""
+"""The limits of the FHIR server on an HTTP connection, as a `Session` for the listener. No I/O."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ from collections.abc import Callable, Mapping, Sequence
 from http import HTTPStatus
 from typing import Final
 
-import h11
 import msgspec
 
+from gateway.aio.http import server_session
+from gateway.aio.http.server_session import BadRequest, Event, RequestHead
 from gateway.core.errors import RemoteProtocolError
 
 # Limit (FHIR): Request line and header fields at the FHIR server.
@@ -64,11 +65,9 @@ class ServerSession:
         """With `checks_token`, a long request is announced by a partial one. See `Request.is_partial`."""
         self._checks_token: Final = checks_token
         self._is_announced = False
-        self._declared_bytes = 0
-        self._http: Final = h11.Connection(h11.SERVER, max_incomplete_event_size=HEADER_BYTES_MAX)
+        self._http: Final = server_session.ServerSession(header_bytes_max=HEADER_BYTES_MAX)
         self._to_send: list[bytes] = []
-        self._head: h11.Request | None = None
-        self._body = bytearray()
+        self._head: RequestHead | None = None
         self._ends_ns: int | None = None
         self._is_waiting = False  # for its answer
         self._is_refused = False  # nothing more is read
@@ -76,7 +75,7 @@ class ServerSession:
     @property
     def is_over(self) -> bool:
         """Whether nothing more can be said on this connection."""
-        return self._http.our_state in {h11.MUST_CLOSE, h11.CLOSED, h11.ERROR}
+        return self._http.is_over
 
     @property
     def is_receiving(self) -> bool:
@@ -91,10 +90,10 @@ class ServerSession:
     def refuse(self, response: Response) -> None:
         """Answer a partial request, and discard the rest of it."""
         self._ends_ns, self._is_refused = None, True
-        self._head, self._body = None, bytearray()
+        self._head = None
         self.answer(response)
 
-    def answer(self, response: Response, *, is_head: bool = False) -> list[Request]:
+    def answer(self, response: Response) -> list[Request]:
         """Queue an answer. Returns the request that had come behind it, where there is one.
 
         The connection ends with the answer to a request that was not read to its end.
@@ -104,19 +103,9 @@ class ServerSession:
             ("Cache-Control", "no-store"),
             *response.headers,
         ]
-        if self._http.their_state is not h11.DONE:
-            headers.append(("Connection", "close"))
-        reason = HTTPStatus(response.status).phrase
-        head = h11.Response(status_code=response.status, headers=headers, reason=reason)
-        self._to_send.append(self._http.send(head) or b"")
-        if response.body and not is_head:
-            self._to_send.append(self._http.send(h11.Data(data=response.body)) or b"")
-        self._to_send.append(self._http.send(h11.EndOfMessage()) or b"")
+        self._to_send.append(self._http.respond(response.status, headers, response.body))
         self._is_waiting = False
-        if self.is_over or self._http.their_state is not h11.DONE:
-            return []
-        self._http.start_next_cycle()
-        return self._events(None)
+        return [] if self.is_over else self._events(None)
 
     # Session
 
@@ -124,9 +113,9 @@ class ServerSession:
         """As `Session.receive`."""
         if self._is_refused or self.is_over:
             return []  # the rest of an oversized request, or bytes after the last response
-        self._http.receive_data(data)
+        self._http.receive(data)
         if self._is_waiting:
-            if len(self._http.trailing_data[0]) > HEADER_BYTES_MAX:
+            if self._http.buffered_bytes > HEADER_BYTES_MAX:
                 raise RemoteProtocolError("more requests than one at a time")
             return []
         return self._events(now_ns)
@@ -160,45 +149,44 @@ class ServerSession:
         while True:
             try:
                 event = self._http.next_event()
-            except h11.RemoteProtocolError as error:
-                method = "" if self._head is None else self._head.method.decode("latin-1")
-                return self._complete(
-                    Request(method=method, target="", headers={}, fault=error.error_status_hint)
-                )
-            if isinstance(event, h11.Request):
-                self._head, self._body = event, bytearray()
-                self._is_announced = False
-                self._declared_bytes = int(dict(event.headers).get(b"content-length", 0))
-                if self._http.they_are_waiting_for_100_continue:
-                    if self._declared_bytes > BODY_BYTES_MAX:
-                        return self._complete(_request(event, b"", HTTPStatus.REQUEST_ENTITY_TOO_LARGE))
-                    go_on = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
-                    self._to_send.append(self._http.send(go_on) or b"")
-            elif isinstance(event, h11.Data):
-                self._body += event.data
-                if max(len(self._body), self._declared_bytes) > BODY_BYTES_MAX:
-                    return self._complete(_request(self._head, b"", HTTPStatus.REQUEST_ENTITY_TOO_LARGE))
-            elif isinstance(event, h11.EndOfMessage):
-                return self._complete(_request(self._head, bytes(self._body), 0))
-            elif self._checks_token and not self._is_announced and len(self._body) > UNCHECKED_BYTES_MAX:
+            except BadRequest as error:
+                method = "" if self._head is None else self._head.method
+                return self._complete(Request(method=method, target="", headers={}, fault=error.status))
+            if event is Event.HEAD:
+                self._head, self._is_announced = self._http.request, False
+                if self._http.expects_continue:
+                    if self._is_too_long():
+                        return self._complete(self._request(fault=HTTPStatus.REQUEST_ENTITY_TOO_LARGE))
+                    self._to_send.append(self._http.send_continue())
+            elif event is Event.BODY:
+                if self._is_too_long():
+                    return self._complete(self._request(fault=HTTPStatus.REQUEST_ENTITY_TOO_LARGE))
+            elif event is Event.END:
+                return self._complete(self._request(body=self._http.take_body()))
+            elif (
+                self._checks_token and not self._is_announced and self._http.body_bytes > UNCHECKED_BYTES_MAX
+            ):
                 self._is_announced = True
-                return [msgspec.structs.replace(_request(self._head, b"", 0), is_partial=True)]
+                return [self._request(is_partial=True)]
             else:
                 return []
 
+    def _is_too_long(self) -> bool:
+        return max(self._http.body_bytes, self._http.request.content_length or 0) > BODY_BYTES_MAX
+
+    def _request(self, *, body: bytes = b"", fault: int = 0, is_partial: bool = False) -> Request:
+        head = self._http.request
+        return Request(
+            method=head.method,
+            target=head.target,
+            headers=head.headers,
+            body=body,
+            fault=fault,
+            is_partial=is_partial,
+        )
+
     def _complete(self, request: Request) -> list[Request]:
         self._ends_ns, self._is_waiting, self._is_refused = None, True, bool(request.fault)
-        self._head, self._body = None, bytearray()
+        self._head = None
+        self._http.take_body()  # release the body of a refused request now
         return [request]
-
-
-def _request(head: h11.Request | None, body: bytes, fault: int) -> Request:
-    assert head is not None
-    headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in head.headers}
-    return Request(
-        method=head.method.decode("latin-1"),
-        target=head.target.decode("latin-1"),
-        headers=headers,
-        body=body,
-        fault=fault,
-    )

@@ -37,16 +37,12 @@ class RequestHead(msgspec.Struct, frozen=True, kw_only=True):
     target: str
     version: str  # "1.1"
     fields: Fields
+    content_length: int | None
 
     @property
     def headers(self) -> dict[str, str]:
         """The fields by name. Of a repeated field, the last value counts."""
         return dict(self.fields)
-
-    @property
-    def content_length(self) -> int | None:
-        """The announced size of the body, or None."""
-        return next((int(value) for name, value in self.fields if name == "content-length"), None)
 
 
 class BadRequest(Exception):
@@ -89,12 +85,7 @@ class ServerSession:
         except h11.RemoteProtocolError as error:
             raise BadRequest(error.error_status_hint, str(error)) from None
         if isinstance(event, h11.Request):
-            self._request = RequestHead(
-                method=event.method.decode("latin-1"),
-                target=event.target.decode("latin-1"),
-                version=event.http_version.decode("latin-1"),
-                fields=[(name.decode("latin-1"), value.decode("latin-1")) for name, value in event.headers],
-            )
+            self._request = _decode(event)
             if self._strict:
                 self._check_strictly(unparsed[: len(unparsed) - self.buffered_bytes])
             return Event.HEAD
@@ -175,7 +166,7 @@ class ServerSession:
         It is the last response if `close` is set, if the client asked for that, or if the request has not
         been read to its end.
         """
-        if close or self._http.their_state not in {h11.DONE, h11.MIGHT_SWITCH_PROTOCOL}:
+        if close or self._http.their_state in {h11.IDLE, h11.SEND_BODY, h11.ERROR}:
             fields = [*fields, ("Connection", "close")]
         return self._send(
             h11.Response(status_code=status, headers=list(fields), reason=HTTPStatus(status).phrase)
@@ -196,3 +187,14 @@ class ServerSession:
 
     def _send(self, event: h11.Event) -> bytes:
         return self._http.send(event) or b""
+
+
+def _decode(request: h11.Request) -> RequestHead:
+    fields = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in request.headers]
+    return RequestHead(
+        method=request.method.decode("latin-1"),
+        target=request.target.decode("latin-1"),
+        version=request.http_version.decode("latin-1"),
+        fields=fields,
+        content_length=next((int(value) for name, value in fields if name == "content-length"), None),
+    )
