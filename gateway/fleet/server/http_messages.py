@@ -1,23 +1,24 @@
-"""As much of HTTP/1.1 (RFC 9112) as gateways use: requests with a known length, and answers. No I/O."""
+"""The requests and responses of the fleet server, and which requests it accepts. No I/O."""
 
 from __future__ import annotations
 
-import re
 from http import HTTPStatus
-from typing import Final
+from typing import Final, TypeAlias
 
 import msgspec
+
+from gateway.aio.http.server_session import BadRequest, Event, RequestHead, ServerSession
 
 # Limit (Fleet): Request line and header at the fleet server.
 # Beyond: 431.
 HEAD_BYTES_MAX: Final = 8192  # request line and header fields together
-_TOKEN: Final = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"  # noqa: S105 - RFC 9110 §5.6.2
-_HEAD: Final = re.compile(rf"({_TOKEN}) (/[!-~]*) HTTP/1\.([01])((?:\r\n{_TOKEN}:[\t -~\x80-\xff]*)*)")
-_LENGTH: Final = re.compile(r"[0-9]{1,12}")
-_STATUS_LINES: Final = {one.value: f"HTTP/1.1 {one.value} {one.phrase}\r\n" for one in HTTPStatus}
 _WITHOUT_LENGTH: Final = frozenset({HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED})
-TEXT: Final = "Content-Type: text/plain; charset=utf-8\r\n"
-JSON: Final = "Content-Type: application/json\r\n"
+_NOT_HTTP: Final = "found no request of HTTP/1.1, expected one"
+_NOT_SIZED: Final = "found Transfer-Encoding, expected Content-Length"
+
+Fields: TypeAlias = tuple[tuple[str, str], ...]
+TEXT: Final[Fields] = (("Content-Type", "text/plain; charset=utf-8"),)
+JSON: Final[Fields] = (("Content-Type", "application/json"),)
 
 
 class Request(msgspec.Struct):
@@ -26,8 +27,6 @@ class Request(msgspec.Struct):
     method: str
     path: str
     fields: dict[str, str]
-    is_last: bool  # of its connection
-    length: int
     body: bytes = b""
 
 
@@ -40,94 +39,80 @@ class FilePart(msgspec.Struct):
 
 
 class Response(msgspec.Struct):
-    """`fields`: whole lines, each with its CRLF. They never hold text of a client."""
+    """A response. Its `fields` never contain text from the client."""
 
     status: int
     body: bytes = b""
-    fields: str = ""
+    fields: Fields = ()
     file: FilePart | None = None  # in place of `body`
 
-    def head(self, date: str, *, is_last: bool) -> bytes:
-        """All before the body."""
+    def all_fields(self, date: str) -> Fields:
+        """Return `fields` with Date and Content-Length."""
         length = len(self.body) if self.file is None else self.file.length
-        sized = "" if self.status in _WITHOUT_LENGTH else f"Content-Length: {length}\r\n"
-        ending = "Connection: close\r\n" if is_last else ""
-        return f"{_STATUS_LINES[self.status]}Date: {date}\r\n{self.fields}{sized}{ending}\r\n".encode()
+        sized = () if self.status in _WITHOUT_LENGTH else (("Content-Length", str(length)),)
+        return (("Date", date), *self.fields, *sized)
 
 
-def refusal(status: int, reason: str, fields: str = "") -> Response:
-    """One line for people."""
+def refusal(status: int, reason: str, fields: Fields = ()) -> Response:
+    """Return an error response with one line of text."""
     return Response(status, f"{reason}\n".encode(), TEXT + fields)
 
 
-class BadRequest(Exception):
-    """What follows on this connection cannot be read."""
-
-    def __init__(self, status: int, reason: str) -> None:
-        super().__init__(reason)
-        self.status: Final = status
-
-
-class RequestReader:
-    """Bytes in, requests out."""
+class FleetSession(ServerSession):
+    """Accepts only what gateways send: strict syntax, a path as the target, and a body of known length."""
 
     def __init__(self, body_bytes_max: int) -> None:
+        super().__init__(header_bytes_max=HEAD_BYTES_MAX, strict=True)
         self._body_bytes_max: Final = body_bytes_max
-        self._buffer: Final = bytearray()
-        self._request: Request | None = None  # its body is not whole yet
 
     @property
     def is_empty(self) -> bool:
-        """Whether no part of a request is here."""
-        return self._request is None and not self._buffer
+        """Whether no request has begun to arrive, and none is being answered."""
+        return self.is_between_requests and not self.buffered_bytes
 
     @property
     def is_overrun(self) -> bool:
-        """Whether more waits than the longest request."""
-        return len(self._buffer) > HEAD_BYTES_MAX + self._body_bytes_max
-
-    def add(self, data: bytes) -> None:
-        """What has come."""
-        self._buffer.extend(data)
+        """Whether more than the longest request waits to be parsed."""
+        return self.buffered_bytes > HEAD_BYTES_MAX + self._body_bytes_max
 
     def next_request(self) -> Request | None:
-        """None while it is not whole. Raises `BadRequest`."""
-        request = self._request = self._request or self._read_head()
-        if request is None or len(self._buffer) < request.length:
-            return None
-        if request.length:
-            request.body = bytes(self._buffer[: request.length])
-            del self._buffer[: request.length]
-        self._request = None
-        return request
+        """Return the next complete request once the previous one is answered. Raises `BadRequest`."""
+        while True:
+            try:
+                event = self.next_event()
+            except BadRequest as error:
+                raise _reworded(error) from None
+            if event is Event.HEAD:
+                self._check(self.request)
+            elif event is Event.END:
+                head = self.request
+                return Request(head.method, head.target.partition("?")[0], _joined(head), self.take_body())
+            elif event is not Event.BODY:
+                return None
 
-    def _read_head(self) -> Request | None:
-        end = self._buffer.find(b"\r\n\r\n", 0, HEAD_BYTES_MAX)
-        if end < 0:
-            if len(self._buffer) >= HEAD_BYTES_MAX:
-                raise BadRequest(
-                    431, f"found a header of more than {HEAD_BYTES_MAX:,} bytes, expected no more"
-                )
-            return None
-        head = _HEAD.fullmatch(self._buffer[:end].decode("latin-1"))
-        del self._buffer[: end + 4]
-        if head is None:
-            raise BadRequest(400, "found no request of HTTP/1.1, expected one")
-        method, target, minor, lines = head.groups()
-        fields: dict[str, str] = {}
-        for line in lines.split("\r\n")[1:]:
-            name, _, value = line.partition(":")
-            name, value = name.lower(), value.strip(" \t")
-            fields[name] = f"{fields[name]}, {value}" if name in fields else value
-        is_last = minor == "0" or "close" in fields.get("connection", "").lower()
-        return Request(method, target.partition("?")[0], fields, is_last, self._length(fields))
+    def _check(self, head: RequestHead) -> None:
+        if head.version not in {"1.0", "1.1"} or not head.target.startswith("/"):
+            raise BadRequest(400, _NOT_HTTP)
+        if "transfer-encoding" in head.headers:
+            raise BadRequest(411, _NOT_SIZED)
+        if (length := head.content_length or 0) > self._body_bytes_max:
+            raise BadRequest(413, f"found {length:,} bytes, expected at most {self._body_bytes_max:,}")
 
-    def _length(self, fields: dict[str, str]) -> int:
-        if "transfer-encoding" in fields:
-            raise BadRequest(411, "found Transfer-Encoding, expected Content-Length")
-        text = fields.get("content-length", "0")
-        if not _LENGTH.fullmatch(text):
-            raise BadRequest(400, "found a Content-Length that is not one number, expected one")
-        if int(text) > self._body_bytes_max:
-            raise BadRequest(413, f"found {int(text):,} bytes, expected at most {self._body_bytes_max:,}")
-        return int(text)
+
+def _joined(head: RequestHead) -> dict[str, str]:
+    """Join the values of repeated fields (RFC 9110 §5.3)."""
+    fields: dict[str, str] = {}
+    for name, value in head.fields:
+        fields[name] = f"{fields[name]}, {value}" if name in fields else value
+    return fields
+
+
+def _reworded(error: BadRequest) -> BadRequest:
+    """Replace the parser's message, which may quote the client."""
+    if error.status == HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE:
+        return BadRequest(431, f"found a header of more than {HEAD_BYTES_MAX:,} bytes, expected no more")
+    if error.status == HTTPStatus.NOT_IMPLEMENTED:  # a transfer coding other than chunked
+        return BadRequest(411, _NOT_SIZED)
+    if str(error) in {"bad Content-Length", "conflicting Content-Length headers"}:
+        return BadRequest(400, "found a Content-Length that is not one number, expected one")
+    return BadRequest(400, _NOT_HTTP)

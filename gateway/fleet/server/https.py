@@ -17,18 +17,12 @@ from typing import Any, Final, Protocol, cast
 
 import msgspec
 
+from gateway.aio.http.server_session import BadRequest
 from gateway.core.admission import ConnectionTable
 from gateway.core.components import ListenerLoad
 from gateway.core.tasks import Launch
 from gateway.fleet.report import REPORT_BYTES_MAX
-from gateway.fleet.server.http_messages import (
-    BadRequest,
-    FilePart,
-    Request,
-    RequestReader,
-    Response,
-    refusal,
-)
+from gateway.fleet.server.http_messages import FilePart, FleetSession, Request, Response, refusal
 
 BACKLOG: Final = 1024  # after a notification all gateways come at once
 BLOCK_BYTES: Final = 64 * 1024
@@ -149,11 +143,10 @@ class _Connection(asyncio.Protocol):
         self._outgoing: Final = ssl.MemoryBIO()
         self._tls: Final = server.context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._transport: asyncio.Transport
-        self._reader: RequestReader | None = None  # there once the handshake is done
+        self._http: FleetSession | None = None  # there once the handshake is done
         self._member = ""
         self._file: FilePart | None = None
         self._is_answering = False
-        self._is_last = False
         self._is_paused = False
         self._is_ended = False
         self.peer = Peer("")
@@ -176,7 +169,7 @@ class _Connection(asyncio.Protocol):
             self._close()
             return
         self._serve()
-        if self._reader is not None and self._reader.is_overrun:
+        if self._http is not None and self._http.is_overrun:
             self.abort()
 
     def pause_writing(self) -> None:
@@ -197,27 +190,27 @@ class _Connection(asyncio.Protocol):
     # Reading
 
     def _decrypt(self) -> None:
-        if self._reader is None:
+        if self._http is None:
             self._tls.do_handshake()
-            self._reader = self._welcome()
+            self._http = self._welcome()
         while self._incoming.pending:
             data = self._tls.read(_RECORD_BYTES)
             if not data:
                 raise ssl.SSLZeroReturnError
-            if self._reader.is_empty and not self._is_answering:
+            if self._http.is_empty:
                 self._allow(self._server.limits.request_s)
-            self._reader.add(data)
+            self._http.receive(data)
 
-    def _welcome(self) -> RequestReader:
+    def _welcome(self) -> FleetSession:
         server, limits = self._server, self._server.limits
         self.peer = Peer(self.peer.address, self._tls.getpeercert(binary_form=True) or b"")
         self._member = server.routes.member_behind(self.peer)
         if not self._member:
             # A gateway that is shut out may send its whole report, and then reads why it is refused.
-            return RequestReader(REPORT_BYTES_MAX if self.peer.certificate else limits.stranger_body_bytes)
+            return FleetSession(REPORT_BYTES_MAX if self.peer.certificate else limits.stranger_body_bytes)
         server.strangers.remove(self)
         server.members.add(self._member, self)
-        return RequestReader(REPORT_BYTES_MAX)
+        return FleetSession(REPORT_BYTES_MAX)
 
     # Answering
 
@@ -225,49 +218,48 @@ class _Connection(asyncio.Protocol):
         """One step: a block of a file, or a request. Other connections have their turn before the next."""
         if self._is_ended:
             return
-        if not self._is_paused:
+        if self._http is not None and not self._is_paused:
             if self._file is not None:
-                self._send_block(self._file, b"")
-            elif not self._is_answering and self._reader is not None:
-                self._take_request(self._reader)
+                self._send_block(self._http, self._file, b"")
+            elif not self._is_answering:
+                self._take_request(self._http)
         self._flush()
 
-    def _take_request(self, reader: RequestReader) -> None:
+    def _take_request(self, http: FleetSession) -> None:
         try:
-            request = reader.next_request()
+            request = http.next_request()
         except BadRequest as error:
-            self._is_last = True
-            self._send(refusal(error.status, str(error)), "")
+            self._send(http, refusal(error.status, str(error)), close=True)
             return
         if request is None:
             return
-        self._is_answering, self._is_last = True, request.is_last
+        self._is_answering = True
         answer = self._server.routes.answer(self.peer, request)
         if isinstance(answer, Response):
-            self._send(answer, request.method)
+            self._send(http, answer)
         else:
-            self._server.launch("answer to a gateway", self._send_later(answer, request.method))
+            self._server.launch("answer to a gateway", self._send_later(http, answer))
 
-    async def _send_later(self, answer: Coroutine[Any, Any, Response], method: str) -> None:
+    async def _send_later(self, http: FleetSession, answer: Coroutine[Any, Any, Response]) -> None:
         try:
             response = await answer
         except BaseException:
             self.abort()
             raise
         if not self._is_ended:
-            self._send(response, method)
+            self._send(http, response)
             self._flush()
 
-    def _send(self, response: Response, method: str) -> None:
-        head = response.head(self._server.date, is_last=self._is_last)
+    def _send(self, http: FleetSession, response: Response, *, close: bool = False) -> None:
         self._file = response.file
-        if self._file is not None and method != "HEAD":
-            self._send_block(self._file, head)
+        head = http.start_response(response.status, response.all_fields(self._server.date), close=close)
+        if self._file is not None and http.has_response_body:
+            self._send_block(http, self._file, head)
         else:
-            self._tls.write(head if method == "HEAD" else head + response.body)
-            self._end_answer()
+            self._tls.write(head + http.send_body(response.body))
+            self._end_answer(http)
 
-    def _send_block(self, file: FilePart, head: bytes) -> None:
+    def _send_block(self, http: FleetSession, file: FilePart, head: bytes) -> None:
         try:
             block = os.pread(file.descriptor, min(file.length, BLOCK_BYTES), file.offset)
         except OSError:
@@ -275,25 +267,26 @@ class _Connection(asyncio.Protocol):
         if file.length and not block:  # cut or unreadable: the gateway sees too few bytes, and asks again
             self.abort()
             return
-        self._tls.write(head + block)
+        self._tls.write(head + http.send_body(block))
         file.offset += len(block)
         file.length -= len(block)
         if file.length:
             self._allow(self._server.limits.stalled_s)
             self._server.loop.call_soon(self._serve)
         else:
-            self._end_answer()
+            self._end_answer(http)
 
-    def _end_answer(self) -> None:
+    def _end_answer(self, http: FleetSession) -> None:
+        http.end_response()  # returns no bytes, because the length was announced
         self._close_file()
         self._is_answering = False
         limits = self._server.limits
-        if self._is_last:
+        if http.is_over:
             self._close()
             return
         self._flush()
         self._allow(limits.stalled_s if self._transport.get_write_buffer_size() else limits.idle_s)
-        if self._reader is not None and not self._reader.is_empty:
+        if not http.is_empty:
             self._server.loop.call_soon(self._serve)
 
     def _flush(self) -> None:

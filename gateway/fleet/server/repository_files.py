@@ -10,14 +10,14 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
-from gateway.fleet.server.http_messages import JSON, FilePart, Request, Response, refusal
+from gateway.fleet.server.http_messages import JSON, Fields, FilePart, Request, Response, refusal
 from gateway.fleet.source import FolderSource
 
 # Keys and drafts may lie beside these three folders. No part begins with a dot.
 _SERVED: Final = re.compile(r"/(?:metadata|targets|pieces)(?:/[A-Za-z0-9][A-Za-z0-9._+~%-]{0,254}){1,8}")
 _RANGE: Final = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})", re.IGNORECASE)
 _NOT_THERE: Final = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
-_BYTES: Final = "Content-Type: application/octet-stream\r\n"
+_BYTES: Final = (("Content-Type", "application/octet-stream"),)
 
 
 class RepositoryFiles:
@@ -43,13 +43,13 @@ class RepositoryFiles:
         return response
 
 
-def _answer_with(descriptor: int, request: Request, content_type: str) -> Response:
+def _answer_with(descriptor: int, request: Request, content_type: Fields) -> Response:
     found = os.fstat(descriptor)
     if not stat.S_ISREG(found.st_mode):
         return _not_found()
     # No Last-Modified: two publications within one second would have the same.
     size, tag = found.st_size, f'"{found.st_mtime_ns:x}-{found.st_size:x}"'
-    fields = f"ETag: {tag}\r\nAccept-Ranges: bytes\r\n"
+    fields: Fields = (("ETag", tag), ("Accept-Ranges", "bytes"))
     known = request.fields.get("if-none-match", "")
     if tag in known or known == "*":
         return Response(304, fields=fields)
@@ -58,8 +58,8 @@ def _answer_with(descriptor: int, request: Request, content_type: str) -> Respon
         return Response(200, fields=content_type + fields, file=FilePart(descriptor, 0, size))
     if not wanted:
         reason = f"found a range outside the file, expected one within its {size:,} bytes"
-        return refusal(416, reason, f"Content-Range: bytes */{size}\r\n")
-    fields += f"Content-Range: bytes {wanted.start}-{wanted.stop - 1}/{size}\r\n"
+        return refusal(416, reason, (("Content-Range", f"bytes */{size}"),))
+    fields += (("Content-Range", f"bytes {wanted.start}-{wanted.stop - 1}/{size}"),)
     return Response(206, fields=content_type + fields, file=FilePart(descriptor, wanted.start, len(wanted)))
 
 

@@ -21,7 +21,7 @@ from gateway.fleet.report import Report
 from gateway.fleet.server.authority import Authority, CertificateSubject, holder_of
 from gateway.fleet.server.coordinator import Coordinator
 from gateway.fleet.server.enrolments import Enrolments
-from gateway.fleet.server.http_messages import JSON, Request, Response, refusal
+from gateway.fleet.server.http_messages import JSON, Fields, Request, Response, refusal
 from gateway.fleet.server.https import Peer
 from gateway.fleet.server.pairings import Pairings
 from gateway.fleet.server.records import HeldRecords
@@ -37,8 +37,8 @@ POSTS_A_SECOND_MAX: Final = 20  # of one gateway: each may cost a write to the s
 HOLDERS_MAX: Final = 20_000  # certificates that are remembered as read
 _PAIRING: Final = frozenset({HELLO_PATH, CONFIRMATION_PATH, ENROLMENT_PATH})
 _POSTED: Final = frozenset({CHECK_IN_PATH, CERTIFICATE_PATH, UPLOAD_PATH, *_PAIRING})
-_RENEW: Final = "Renew-Certificate: yes\r\n"
-_LATER: Final = "Retry-After: 5\r\n"
+_RENEW: Final = (("Renew-Certificate", "yes"),)
+_LATER: Final = (("Retry-After", "5"),)
 _REPORT: Final = msgspec.json.Decoder(Report)
 
 
@@ -82,7 +82,7 @@ class FleetRoutes:
         """As `Routes.answer`."""
         allowed = ("POST",) if request.path in _POSTED else ("GET", "HEAD")
         if request.method not in allowed:
-            return refusal(405, f"expected {' or '.join(allowed)}", f"Allow: {', '.join(allowed)}\r\n")
+            return refusal(405, f"expected {' or '.join(allowed)}", (("Allow", ", ".join(allowed)),))
         if not self._records.is_held:
             return refusal(503, "this server has lost its store", _LATER)
         if request.path in _PAIRING:
@@ -101,9 +101,9 @@ class FleetRoutes:
             return self._renew(member, now_s) if holder.is_due(now_s) else Response(204)
         if holder.ends_s < now_s:
             reason = f"the certificate of {member.gateway} has ended: it gets a new one at {CERTIFICATE_PATH}"
-            return refusal(401, reason, "WWW-Authenticate: Certificate\r\n" + _RENEW)
+            return refusal(401, reason, (("WWW-Authenticate", "Certificate"), *_RENEW))
         if request.path == CHECK_IN_PATH:
-            return self._check_in(member, peer, request, _RENEW if holder.is_due(now_s) else "")
+            return self._check_in(member, peer, request, _RENEW if holder.is_due(now_s) else ())
         if request.path == UPLOAD_PATH:
             return self._upload(member, request)
         return self._files.answer(request)
@@ -131,9 +131,9 @@ class FleetRoutes:
     def _renew(self, member: Member, now_s: float) -> Response:
         _log.info("a gateway's certificate is renewed", extra={"gateway": member.gateway})
         certificate = self._authority.issue(member, now_s).encode()
-        return Response(200, certificate, "Content-Type: application/pem-certificate-chain\r\n")
+        return Response(200, certificate, (("Content-Type", "application/pem-certificate-chain"),))
 
-    async def _check_in(self, member: Member, peer: Peer, request: Request, fields: str) -> Response:
+    async def _check_in(self, member: Member, peer: Peer, request: Request, fields: Fields) -> Response:
         try:
             report = _REPORT.decode(request.body)
             orders = await self._coordinator.check_in(member.gateway, report, address=peer.address)

@@ -1,70 +1,87 @@
-"""Reading requests: against RFC 9112, and against h11."""
+"""Which requests the fleet server accepts, and how it words a refusal."""
 
 from __future__ import annotations
 
-import h11
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gateway.fleet.server.http_messages import HEAD_BYTES_MAX, BadRequest, Request, RequestReader
+from gateway.aio.http.server_session import BadRequest
+from gateway.fleet.server.http_messages import HEAD_BYTES_MAX, FleetSession, Request
 from tests.declared_limits import reaches
 
 POST = b"POST /v1/check-in?a=b HTTP/1.1\r\nHost: a\r\nContent-LENGTH:\t2 \r\nX: 1\r\nx: 2\r\n\r\n{}"
 
 
 def read(*parts: bytes) -> list[Request]:
-    reader, requests = RequestReader(100), []
+    session, requests = FleetSession(100), []
     for part in parts:
-        reader.add(part)
-        requests += iter(reader.next_request, None)
+        if part:
+            session.receive(part)
+        while not session.is_over and (request := session.next_request()):
+            requests.append(request)
+            session.respond(204, ())
     return requests
 
 
 def test_whole_byte_by_byte_and_glued_are_the_same() -> None:
     fields = {"host": "a", "content-length": "2", "x": "1, 2"}
-    expected = [Request("POST", "/v1/check-in", fields, is_last=False, length=2, body=b"{}")] * 2
-    assert read(POST, POST) == read(POST * 2) == read(*(bytes([one]) for one in POST * 2)) == expected
+    expected = [Request("POST", "/v1/check-in", fields, body=b"{}")] * 2
+    assert read(POST, POST) == read(POST * 2) == read(*(bytes([byte]) for byte in POST * 2)) == expected
+
+
+GET = b"GET / HTTP/1.1\r\nHost: a\r\n"
+NOT_HTTP = (400, "found no request of HTTP/1.1, expected one")
+BAD_LENGTH = (400, "found a Content-Length that is not one number, expected one")
+NOT_SIZED = (411, "found Transfer-Encoding, expected Content-Length")
 
 
 @pytest.mark.parametrize(
-    ("head", "status"),
+    ("head", "expected"),
     [
-        (b"GET / HTTP/1.1\r\nHost : a", 400),  # §5.1
-        (b"GET / HTTP/1.1\r\nA: b\r\n folded", 400),  # §5.2
-        (b"GET / HTTP/1.1\r\nA: b\nContent-Length: 5", 400),  # §2.2
-        (b"POST / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2", 400),  # §6.3
-        (b"POST / HTTP/1.1\r\nContent-Length: +1", 400),
-        (b"POST / HTTP/1.1\r\nContent-Length: \xb2", 400),
-        (b"POST / HTTP/1.1\r\nContent-Length: 1\r\nTransfer-Encoding: chunked", 411),
-        (b"POST / HTTP/1.1\r\nContent-Length: 101", 413),
-        (b"PRI * HTTP/2.0", 400),
-        (b"GET /" + b"a" * HEAD_BYTES_MAX + b" HTTP/1.1", 431),
+        (b"GET / HTTP/1.1\r\nHost : a", NOT_HTTP),  # RFC 9112 §5.1
+        (b"GET / HTTP/1.1", NOT_HTTP),  # §3.2: no Host
+        (GET + b"A: b\r\n folded", NOT_HTTP),  # §5.2
+        (GET + b"A: b\nContent-Length: 5", NOT_HTTP),  # §2.2
+        (GET + b"A: b\x01", NOT_HTTP),
+        (GET + b"Content-Length: 1\r\nContent-Length: 2", BAD_LENGTH),  # §6.3
+        (GET + b"Content-Length: +1", BAD_LENGTH),
+        (GET + b"Content-Length: \xb2", BAD_LENGTH),
+        (GET + b"Content-Length: 1\r\nTransfer-Encoding: chunked", NOT_SIZED),
+        (GET + b"Transfer-Encoding: gzip", NOT_SIZED),
+        (GET + b"Content-Length: 101", (413, "found 101 bytes, expected at most 100")),
+        (b"PRI * HTTP/2.0", NOT_HTTP),
+        (b"GET / HTTP/2.0", NOT_HTTP),
+        (b"GET http://a/ HTTP/1.1\r\nHost: a", NOT_HTTP),
     ],
-    ids=lambda value: str(value)[:60],
+    ids=lambda value: str(value)[:70],
 )
-@reaches("gateway.fleet.server.http_messages.HEAD_BYTES_MAX")
-def test_what_two_readers_could_take_differently_is_refused(head: bytes, status: int) -> None:
+def test_ambiguous_requests_are_refused(head: bytes, expected: tuple[int, str]) -> None:
     with pytest.raises(BadRequest) as raised:
         read(head + b"\r\n\r\n")
-    assert raised.value.status == status
+    assert (raised.value.status, str(raised.value)) == expected
+
+
+@reaches("gateway.fleet.server.http_messages.HEAD_BYTES_MAX")
+def test_the_head_is_limited_whether_it_is_complete_or_not() -> None:
+    longest = (GET + b"X: ").ljust(HEAD_BYTES_MAX - 4, b"x")
+    assert len(read((longest + b"\r\n\r\n") * 2)) == 2
+    for too_long in (longest + b"x\r\n\r\n", longest + b"xxxxx"):
+        with pytest.raises(BadRequest, match="more than 8,192 bytes") as raised:
+            read(too_long)
+        assert raised.value.status == 431
 
 
 @settings(max_examples=150)
 @given(st.integers(0, len(POST)), st.integers(0, 3), st.binary(max_size=3))
-def test_a_damaged_request_is_refused_or_read_as_h11_reads_it(at: int, cut: int, put: bytes) -> None:
+def test_a_damaged_request_is_refused_or_split_at_its_empty_line(at: int, cut: int, put: bytes) -> None:
     data = POST[:at] + put + POST[at + cut :]
     try:
         requests = read(data)
     except BadRequest:
         return
-    if not requests or "host" not in requests[0].fields:  # h11 insists on it; nothing here depends on it
-        return
-    theirs = h11.Connection(h11.SERVER)
-    theirs.receive_data(data)
-    head, body = theirs.next_event(), theirs.next_event()
-    assert (head.method.decode(), head.target.decode().partition("?")[0]) == (
-        requests[0].method,
-        requests[0].path,
-    )
-    assert bytes(getattr(body, "data", b"")) == requests[0].body
+    head, _, rest = data.partition(b"\r\n\r\n")
+    for request in requests[:1]:
+        method, target, _ = head.decode("latin-1").split(" ", 2)
+        assert (request.method, request.path) == (method, target.partition("?")[0])
+        assert request.body == rest[: int(request.fields.get("content-length", 0))]

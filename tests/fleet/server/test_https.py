@@ -287,8 +287,9 @@ def test_requests_in_a_row_are_answered_in_order(shared: tuple[RunningServer, Lo
     report = b'{"gateway":"pump-7","group":"plants"}'
     with open_tls(server, gateway) as link:
         link.sendall(
-            b"GET %s HTTP/1.1\r\n\r\nPOST /v1/check-in HTTP/1.1\r\nContent-Length: %d\r\n\r\n%s"
-            b"GET / HTTP/1.1\r\n\r\nnonsense\r\n\r\nGET / HTTP/1.1\r\n\r\n"
+            b"GET %s HTTP/1.1\r\nHost: a\r\n\r\n"
+            b"POST /v1/check-in HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s"
+            b"GET / HTTP/1.1\r\nHost: a\r\n\r\nnonsense\r\n\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n"
             % (PIECE.encode(), len(report), report)
         )
         answers = read_to_end(link).split(b"HTTP/1.1 ")[1:]

@@ -15,6 +15,7 @@ import msgspec
 import zstandard
 from msgspec.json import encode
 
+from gateway.aio.http.server_session import BadRequest
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.agent.shared_metadata import SharedMetadata
 from gateway.fleet.agent.swarm import Claim, Claims, usable_neighbours
@@ -28,7 +29,7 @@ from gateway.fleet.pairing.exchange import Challenge, Confirmation, GatewaySide,
 from gateway.fleet.pairing.token import EnrolmentToken, format_token, parse_token
 from gateway.fleet.report import ClusterPresence, Installed, Orders, Permit, Report, Update
 from gateway.fleet.rollout import GroupPlan, ManifestReference, Window, plan_path
-from gateway.fleet.server.http_messages import BadRequest, RequestReader
+from gateway.fleet.server.http_messages import FleetSession
 from gateway.fleet.server.pairings import Pairings
 from gateway.fleet.trust.configurations import open_configuration, pack_configuration
 from gateway.fleet.trust.offers import read_offers
@@ -76,11 +77,11 @@ def _source(data: bytes) -> Any:
 
 
 def requests(data: bytes) -> None:
-    reader = RequestReader(1000)
-    for piece in pieces(data):
-        reader.add(piece)
-        while reader.next_request():
-            pass
+    session = FleetSession(1000)
+    for piece in filter(None, pieces(data)):
+        session.receive(piece)
+        while not session.is_over and session.next_request():
+            session.respond(204, ())
 
 
 def reports(data: bytes) -> None:
@@ -185,7 +186,10 @@ ENTRIES = [
         requests,
         [
             joined(
-                [b"POST /v1/check-in HTTP/1.1\r\nContent-Length: 2\r\n\r\n", b"{}GET /a?b HTTP/1.0\r\n\r\n"]
+                [
+                    b"POST /v1/check-in HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n",
+                    b"{}GET /a?b HTTP/1.0\r\n\r\n",
+                ]
             )
         ],
         (BadRequest,),

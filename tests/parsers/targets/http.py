@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import asyncio
 
-from drivers.fhir.rest.http_session import HttpSession
 from drivers.fhir.server.http_session import Response, ServerSession
+from gateway.aio.http.client_session import ClientSession
+from gateway.aio.http.server_session import BadRequest
 from gateway.aio.threads import Worker
 from gateway.api.http import Routes
 from gateway.api.http_connection import HttpConnection
 from gateway.config import time_parsing
 from gateway.core.admission import ConnectionTable
 from gateway.core.errors import RemoteProtocolError
-from gateway.fleet.server.http_messages import BadRequest, RequestReader
+from gateway.fleet.server.http_messages import FleetSession
 from tests.api.fake_source import FakeSource
 from tests.api.web_rig import _Wire
 from tests.parsers.entry import Entry, drive, joined, pieces, text
@@ -21,7 +22,8 @@ COVERS = (
     "gateway/api/http_connection.py",
     "gateway/fleet/server/http_messages.py",
     "drivers/fhir/server/http_session.py",
-    "drivers/fhir/rest/http_session.py",
+    "gateway/aio/http/client_session.py",
+    "gateway/aio/http/server_session.py",
 )
 PATHS = (
     b"/healthz",
@@ -56,11 +58,11 @@ async def status_api(data: bytes) -> None:
 
 
 def fleet(data: bytes) -> None:
-    reader = RequestReader(1024)
-    for piece in pieces(data):
-        reader.add(piece)
-        while reader.next_request() is not None:
-            pass
+    session = FleetSession(1024)
+    for piece in filter(None, pieces(data)):
+        session.receive(piece)
+        while not session.is_over and session.next_request():
+            session.respond(204, ())
 
 
 def fhir_server(data: bytes) -> None:
@@ -69,16 +71,14 @@ def fhir_server(data: bytes) -> None:
         requests = session.receive(piece, 0)
         while requests:
             request = requests.pop(0)
-            requests += session.answer(
-                Response(status=request.fault or 200), is_head=request.method == "HEAD"
-            )
+            requests += session.answer(Response(status=request.fault or 200))
         session.to_send(0)
     session.lost(0)
 
 
 def fhir_client(data: bytes) -> None:
-    session = HttpSession(body_bytes_max=1024)
-    session.ask("GET", "/metadata", [("Host", "localhost")], b"")
+    session = ClientSession(body_bytes_max=1024)
+    session.request("GET", "/metadata", [("Host", "localhost")], b"")
     drive(session, pieces(data))
 
 
