@@ -8,15 +8,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import os
 import re
 import time
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import Final
 
-import h11
 import msgspec
 
+from gateway.aio.http.server_session import BadRequest, Event, ServerSession
 from gateway.core.admission import ConnectionTable, Phase
 from gateway.core.components import ListenerLoad
 from gateway.fleet.agent.inbox import Inbox
@@ -32,8 +33,8 @@ CONNECTIONS_MAX: Final = 256
 SENDING_MAX: Final = 4  # pieces at once; further neighbours are told to come again
 REQUEST_BYTES_MAX: Final = 16_384
 SILENT_S: Final = 10.0
-_PIECE: Final = re.compile(rb"/pieces/[0-9a-f]{2}/([0-9a-f]{64})")
-_CLAIM: Final = re.compile(rb"/claims/([0-9a-f]{64})")
+_PIECE: Final = re.compile(r"/pieces/[0-9a-f]{2}/([0-9a-f]{64})")
+_CLAIM: Final = re.compile(r"/claims/([0-9a-f]{64})")
 
 
 class ShareServer:
@@ -78,80 +79,74 @@ class ShareServer:
             if decision.evicted is not None:
                 decision.evicted.transport.abort()
             if not decision.refusal:
+                http = ServerSession(header_bytes_max=REQUEST_BYTES_MAX)
                 async with asyncio.timeout(SILENT_S):
-                    request, body = await _read_request(reader)
+                    await _read_request(http, reader)
                 self._table.update(writer, Phase.ANSWERING, time.monotonic_ns())
-                await self._answer(request, body, writer)
+                await self._answer(http, writer)
             writer.close()
             async with asyncio.timeout(SILENT_S):
                 await writer.wait_closed()
-        except (OSError, h11.RemoteProtocolError) as error:
+        except (OSError, BadRequest) as error:
             _log.debug("a neighbour's request is dropped", extra={"reason": repr(error)})
         finally:
             self._writers.discard(writer)
             self._table.remove(writer)
             writer.transport.abort()
 
-    async def _answer(self, request: h11.Request, body: bytes, writer: asyncio.StreamWriter) -> None:
-        if request.method == b"GET" and (found := _PIECE.fullmatch(request.target)):
-            await self._send_piece(found[1].decode(), writer)
-        elif request.method == b"POST" and (found := _CLAIM.fullmatch(request.target)):
-            writer.write(self._arbitrate(found[1].decode(), body))
-        elif request.method == b"POST" and request.target == b"/notify":
+    async def _answer(self, http: ServerSession, writer: asyncio.StreamWriter) -> None:
+        request = http.request
+        if request.method == "GET" and (found := _PIECE.fullmatch(request.target)):
+            await self._send_piece(found[1], http, writer)
+        elif request.method == "POST" and (found := _CLAIM.fullmatch(request.target)):
+            writer.write(self._arbitrate(found[1], http))
+        elif request.method == "POST" and request.target == "/notify":
             self._notified()
-            writer.write(_head(HTTPStatus.ACCEPTED))
+            writer.write(_head(http, HTTPStatus.ACCEPTED))
         else:
-            writer.write(_head(HTTPStatus.NOT_FOUND))
+            writer.write(_head(http, HTTPStatus.NOT_FOUND))
 
-    def _arbitrate(self, sha256: str, body: bytes) -> bytes:
+    def _arbitrate(self, sha256: str, http: ServerSession) -> bytes:
         try:
-            claim = msgspec.json.decode(body[:CLAIM_BYTES_MAX], type=Claim)
+            claim = msgspec.json.decode(http.take_body()[:CLAIM_BYTES_MAX], type=Claim)
         except (msgspec.DecodeError, UnicodeError, RecursionError):
-            return _head(HTTPStatus.BAD_REQUEST)
+            return _head(http, HTTPStatus.BAD_REQUEST)
         has_it = self.url not in {claim.by, claim.instead_of} and self._inbox.path_of(sha256).exists()
         holder = (self.url if has_it else self._claims.holder(sha256, claim)).encode()
-        return _head(HTTPStatus.OK, len(holder)) + holder
+        return _head(http, HTTPStatus.OK, len(holder)) + http.send_body(holder)
 
-    async def _send_piece(self, sha256: str, writer: asyncio.StreamWriter) -> None:
+    async def _send_piece(self, sha256: str, http: ServerSession, writer: asyncio.StreamWriter) -> None:
         path = self._inbox.path_of(sha256)
         # In this order: a piece that is finished between the two looks is found by the second.
         if self._inbox.is_receiving(sha256) or (self._sending >= SENDING_MAX and path.exists()):
-            writer.write(_head(SOON))
+            writer.write(_head(http, SOON))
             return
         self._sending += 1
         try:
             with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
-                writer.write(_head(HTTPStatus.OK, path.stat().st_size))
+                writer.write(_head(http, HTTPStatus.OK, os.fstat(file.fileno()).st_size))
                 while data := file.read(self._chunk_bytes):
                     self.sent_bytes += len(data)
-                    writer.write(data)
+                    writer.write(http.send_body(data))
                     async with asyncio.timeout(SILENT_S):
                         await writer.drain()
                     await asyncio.sleep(self._throttle.wait_s(len(data), asyncio.get_running_loop().time()))
                 return
-            writer.write(_head(HTTPStatus.NOT_FOUND))
+            writer.write(_head(http, HTTPStatus.NOT_FOUND))
         finally:
             self._sending -= 1
 
 
-async def _read_request(reader: asyncio.StreamReader) -> tuple[h11.Request, bytes]:
-    connection, request, body, size_bytes = h11.Connection(h11.SERVER), None, b"", 0
-    while True:
-        event = connection.next_event()
-        if event is h11.NEED_DATA and size_bytes < REQUEST_BYTES_MAX:
+async def _read_request(http: ServerSession, reader: asyncio.StreamReader) -> None:
+    size_bytes = 0
+    while (event := http.next_event()) is not Event.END:
+        if event is Event.CLOSED or (event is None and size_bytes >= REQUEST_BYTES_MAX):
+            raise ConnectionError("the request is cut short, or too long")
+        if event is None:
             data = await reader.read(REQUEST_BYTES_MAX - size_bytes)
             size_bytes += len(data)
-            connection.receive_data(data)
-        elif isinstance(event, h11.Request):
-            request = event
-        elif isinstance(event, h11.Data):
-            body += event.data
-        elif isinstance(event, h11.EndOfMessage) and request is not None:
-            return request, body
-        else:
-            raise ConnectionError("the request is cut short, or too long")
+            http.receive(data)
 
 
-def _head(status: int, size_bytes: int = 0) -> bytes:
-    first = f"HTTP/1.1 {status:d} {HTTPStatus(status).phrase}"
-    return f"{first}\r\nContent-Length: {size_bytes}\r\nConnection: close\r\n\r\n".encode()
+def _head(http: ServerSession, status: int, size_bytes: int = 0) -> bytes:
+    return http.start_response(status, [("Content-Length", str(size_bytes))], close=True)
