@@ -17,6 +17,7 @@ from hypothesis import HealthCheck, settings
 from pytest_timeout import timeout_timer
 
 from gateway.aio.backports import correct_asyncio
+from gateway.aio.heap import YOUNG_MAX
 from tests.patience import Limit
 from tests.peers import X86_ONLY, in_ci
 
@@ -120,6 +121,7 @@ def pytest_collection_finish() -> None:
     """Thousands of tests are not searched for cycles again and again: a sixth of the time went there."""
     gc.collect()
     gc.freeze()
+    gc.set_threshold(YOUNG_MAX)  # as in a running gateway; with the default, collections take 4 % of the time
     gc.enable()
 
 

@@ -1,6 +1,7 @@
 """`pytest --fuzz N`: every property of the project with N examples, and nothing else.
 
-`--examples-max N`: everything as ever, but no property with more than N examples.
+`--examples-max N`: everything as ever, but no property with more than N examples. Hypothesis then does not
+search the project's source for constants to try.
 
 Whatever is written with hypothesis takes part; nothing has to be registered. `script/torture --fuzz N` runs
 it.
@@ -13,6 +14,7 @@ from typing import Any
 
 import pytest
 from hypothesis import is_hypothesis_test, settings
+from hypothesis.internal.conjecture import providers
 
 _SETTINGS = "_hypothesis_internal_use_settings"  # where @given looks; there is no public way from outside
 
@@ -21,6 +23,18 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     """The option."""
     parser.addoption("--fuzz", type=int, default=0, metavar="N", help="only properties, N examples each")
     parser.addoption("--examples-max", type=int, default=0, metavar="N", help="at most N examples a property")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Skip the search for constants in a short run.
+
+    Parsing all modules and filtering their constants costs each pytest process about 10 s of CPU, and a few
+    examples draw almost none of them. Hypothesis has no public setting for it.
+    """
+    if config.getoption("--examples-max") and not config.getoption("--fuzz"):
+        patch = pytest.MonkeyPatch()
+        patch.setattr(providers, "is_local_module_file", lambda _path: False)
+        config.add_cleanup(patch.undo)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

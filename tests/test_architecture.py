@@ -71,9 +71,19 @@ def imports_of(path: Path) -> tuple[tuple[int, str], ...]:
     return tuple(_imports_of(path))
 
 
+def _statements(node: ast.AST) -> Iterator[ast.AST]:
+    """Yield all nested statements. Skipping expressions makes this several times faster than `ast.walk`."""
+    for field in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for child in getattr(node, field, ()):
+            yield child
+            yield from _statements(child)
+
+
 def _imports_of(path: Path) -> Iterator[tuple[int, str]]:
     package = module_name(path).split(".")[: None if path.name == "__init__.py" else -1]
-    for node in ast.walk(tree_of(path)):
+    tree = tree_of(path)
+    may_call_import = files_with(["import_module", "__import__"], [path])
+    for node in ast.walk(tree) if may_call_import else _statements(tree):
         if isinstance(node, ast.Import):
             yield from ((node.lineno, alias.name) for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -169,6 +179,7 @@ def test_a_pure_room_loads_nothing_impure() -> None:
 
 
 def test_a_pure_room_imports_and_calls_nothing_impure() -> None:
+    suspect_call = re.compile(rf"(?:{'|'.join(NEVER_CALLED_BY_PURE | CLOCK_CALLS)})\(")
     faults = []
     for path in pure_files():
         faults += [
@@ -177,6 +188,8 @@ def test_a_pure_room_imports_and_calls_nothing_impure() -> None:
             if name.partition(".")[0]
             in NEVER_IMPORTED_BY_PURE - MAY_IMPORT.get(at(path, 0).partition(":")[0], frozenset())
         ]
+        if not suspect_call.search(text_of(path) or ""):
+            continue
         for node in ast.walk(tree_of(path)):
             if not isinstance(node, ast.Call):
                 continue
@@ -325,7 +338,7 @@ def _environment_name(node: ast.AST) -> str | None:
 def test_every_ignored_type_error_has_its_reason() -> None:
     bare = re.compile(rf"{IGNORE}(?!\[[\w, -]+\]\s.*\w{{3,}})")
     python = [path for path in project_files() if path.suffix == ".py"]
-    assert lines_with(bare, python) == []
+    assert lines_with(bare, files_with([IGNORE], python)) == []
 
 
 def test_every_tls_client_trusts_the_same_certificates_on_each_python() -> None:
@@ -369,9 +382,11 @@ def test_every_test_that_needs_a_peer_is_marked() -> None:
     """A test that calls `require` or `mosquitto` of `tests.peers` without the mark is not counted in CI."""
     faults = []
     for path in files_with(["peers"], python_files("tests")):
+        if not path.name.startswith("test_") or "pytest.mark.interop" in (text_of(path) or ""):
+            continue
         names = [name for _line, name in imports_of(path)]
         uses = {"tests.peers.require", "tests.peers.mosquitto"} & set(names)
-        if uses and path.name.startswith("test_") and "pytest.mark.interop" not in path.read_text():
+        if uses:
             faults.append(f"{at(path, 1)} uses {', '.join(sorted(uses))} and marks no test as interop")
     assert not faults, "\n".join(faults)
 
@@ -386,3 +401,23 @@ def test_every_test_that_needs_a_peer_is_marked() -> None:
 )  # fmt: skip
 def test_reads_of_the_environment_are_found(source: str, name: str | None) -> None:
     assert _environment_name(ast.parse(source, mode="eval").body) == name
+
+
+def test_statements_are_found_in_every_kind_of_block() -> None:
+    tree = ast.parse("""
+class Outer:
+    def method(self):
+        try:
+            import a
+        except Exception:
+            import b
+        else:
+            import c
+        finally:
+            match self:
+                case 1:
+                    import d
+""")
+    assert sorted(node.names[0].name for node in _statements(tree) if isinstance(node, ast.Import)) == [
+        *"abcd"
+    ]

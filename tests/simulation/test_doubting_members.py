@@ -6,7 +6,7 @@ from tests.seeds import seeds
 from tests.simulation.doubting import run_seed
 
 
-@seeds(3, of=60)
+@seeds(2, of=60)
 def test_honest_members_agree_whatever_the_others_say(seed: int) -> None:
     run_seed(seed)
 

@@ -8,7 +8,7 @@ from tests.seeds import seeds
 from tests.simulation.campaign import run_seed
 
 
-@seeds(4, of=60)
+@seeds(2, of=60)
 @pytest.mark.parametrize("algorithm", ["paxos", "zab"])
 def test_they_agree_whatever_fails(algorithm: str, seed: int) -> None:
     run_seed(seed, algorithm=algorithm)

@@ -17,7 +17,6 @@ from tests.system.waiting import Background, until
 from tests.system.wire import Wire, seeded_cuts
 
 DEVICES = 12
-MESSAGES_MIN = 10_000
 # The broker keeps the listener's session over a SIGKILL, and never drops for a listener that is behind.
 BROKER = "persistence true\nautosave_interval 3600\nmax_inflight_messages 200"
 
@@ -61,9 +60,20 @@ def kill_fairly(broker: Broker, wire: Wire, listener: Listener, number: int) -> 
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.timeout(120)
-@pytest.mark.parametrize("who", [pytest.param("wire", marks=pytest.mark.long), "paho"])
+@pytest.mark.parametrize(
+    ("who", "messages_min", "kills_min"),
+    [
+        ("paho", 4_000, 2),
+        *(pytest.param(who, 10_000, 4, marks=pytest.mark.long) for who in ("wire", "paho")),
+    ],
+)
 def test_broker_killed_and_path_cut_lose_nothing(
-    who: str, tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
+    who: str,
+    messages_min: int,
+    kills_min: int,
+    tmp_path: Path,
+    background: Background,
+    make_gateway: Callable[..., Gateway],
 ) -> None:
     require("paho")
     chance = random.Random(1)
@@ -83,7 +93,7 @@ def test_broker_killed_and_path_cut_lose_nothing(
         gateway = make_gateway(site(plant, wire.port))
         gateway.start()
         kills = 0
-        while len(listener.heard) < MESSAGES_MIN + 1_000 or kills < 4:
+        while len(listener.heard) < messages_min + 1_000 or kills < kills_min or wire.cuts < 3:
             goal = len(listener.heard) + chance.randint(1_500, 3_000)
             until(lambda goal=goal: len(listener.heard) >= goal, f"{goal} messages", within_s=40)
             kills += 1
@@ -98,7 +108,7 @@ def test_broker_killed_and_path_cut_lose_nothing(
         last.close()
         found = account(listener, in_order=True)
         committed = check_against(dump_journal(gateway.state), found, plant)
-        assert committed >= MESSAGES_MIN
+        assert committed >= messages_min
         assert wire.cuts >= 3
         assert found.duplicates > 0, "the broker died with acknowledgements on their way; none was repeated"
         print(

@@ -20,7 +20,6 @@ from tests.system.waiting import until
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(120)]
 
 EVENTS_MIN = 10_000
-KILLS = 3
 ONLINE = 1  # of flags
 TAGS: dict[str, dict[str, Any]] = {
     "state": {"at": "co:0"},
@@ -323,8 +322,9 @@ def test_of_10_000_events_as_fast_as_they_come_none_is_lost(
         found.close()
 
 
+@pytest.mark.parametrize("kills", [1, pytest.param(3, marks=pytest.mark.long)])
 def test_over_sigkill_under_load_every_committed_event_arrives_at_both_masters(
-    plant: Plant, make_gateway: Callable[..., Gateway]
+    kills: int, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     gateway = counting(plant, make_gateway, "20ms", masters={"main": 1, "backup": 2})
     # A kill may come between the records of one scan: each master gets what is on disk for it.
@@ -338,7 +338,7 @@ def test_over_sigkill_under_load_every_committed_event_arrives_at_both_masters(
     masters = [Dnp3Master(gateway.server_port(), address=address) for address in (1, 2)]
     ends: list[int] = []  # events heard up to each kill
     try:
-        for _ in range(KILLS):
+        for _ in range(kills):
             until_more(masters, 20)
             gateway.kill()
             ends.append(len(counts_of(masters[0])))

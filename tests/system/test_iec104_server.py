@@ -26,7 +26,6 @@ from tests.system.waiting import until
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(120)]
 
 VALUES_MIN = 20_000
-KILLS = 3
 
 POINTS: dict[str, dict[str, Any]] = {
     "single": {"at": "co:0"},
@@ -244,8 +243,9 @@ def test_of_20_000_values_as_fast_as_they_come_none_is_lost(
         client.close()
 
 
+@pytest.mark.parametrize("kills", [1, pytest.param(3, marks=pytest.mark.long)])
 def test_over_sigkill_under_load_every_committed_event_arrives(
-    plant: Plant, make_gateway: Callable[..., Gateway]
+    kills: int, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("c104")
     gateway = counting(plant, make_gateway, "20ms")
@@ -255,7 +255,7 @@ def test_over_sigkill_under_load_every_committed_event_arrives(
     ends: list[int] = []  # events heard up to each kill
     try:
         until(lambda: client.order("unmute"), "c104 is connected, and started")
-        for _ in range(KILLS):
+        for _ in range(kills):
             until_more(client, 20)
             gateway.kill()
             ends.append(len(counts_of(client)))

@@ -17,20 +17,19 @@ from tests.system.mllp_rig import Laboratory, exchange, message, sending, site
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until
 
-KILLS = 4
-
 
 @pytest.mark.interop
 @pytest.mark.kills
+@pytest.mark.parametrize("kills", [2, pytest.param(4, marks=pytest.mark.long)])
 def test_nothing_acknowledged_is_lost_however_often_the_gateway_is_killed(
-    background: Background, make_gateway: Callable[..., Gateway]
+    kills: int, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
     lab, port, chance = Laboratory(background), free_port(), random.Random(7)
     lab.start()
     gateway = make_gateway(site(port, lab.port))
     number = repeated = 0
     with sending(port) as his:
-        for _ in range(KILLS):
+        for _ in range(kills):
             gateway.start()
             last = number + chance.randrange(5, 40)
             while number < last:
@@ -44,7 +43,7 @@ def test_nothing_acknowledged_is_lost_however_often_the_gateway_is_killed(
     counts = Counter(lab.messages)
     repeated = sum(counts.values()) - number
     assert set(counts) == {f"C{one}" for one in range(number)}
-    assert repeated <= KILLS  # the one that was under way
+    assert repeated <= kills  # the one that was under way
     assert list(dict.fromkeys(lab.messages)) == [f"C{one}" for one in range(number)]
     assert gateway.stop()[0] == 0
     assert "DOE" not in gateway.logs()

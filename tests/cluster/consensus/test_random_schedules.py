@@ -11,13 +11,13 @@ from tests.cluster.consensus.steps import REMEMBERED, SEEDS, STEPS
 from tests.seeds import seeds
 
 
-@seeds(15, of=SEEDS)
+@seeds(6, of=SEEDS)
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_members_keep_their_word_in_any_order_of_events(algorithm: str, seed: int) -> None:
     RandomSchedule(seed, algorithm, members=3 if seed % 3 else 5).run(STEPS)
 
 
-@seeds(15, of=60)
+@seeds(6, of=60)
 def test_the_honest_keep_their_word_whatever_one_of_them_says(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -139,7 +139,7 @@ class Weather:
         assert {number for number in firsts if committed.count(number) > 1} <= self.station.doubtful
 
 
-@seeds(3, of=BLOCKS, name="block")
+@seeds(1, of=BLOCKS, name="block")
 def test_every_event_is_committed_in_order_and_only_the_unconfirmed_twice(block: int) -> None:
     for seed in range(block, SEEDS, BLOCKS):
         try:

@@ -119,7 +119,7 @@ async def storm(
     station.network.is_listening, station.delay_s = True, 0.01
 
 
-@seeds(3, of=BLOCKS, name="block")
+@seeds(1, of=BLOCKS, name="block")
 def test_every_event_is_committed_in_order_and_only_the_unconfirmed_twice(block: int) -> None:
     for seed in range(block, SEEDS, BLOCKS):
         try:

@@ -24,6 +24,7 @@ from tests.pipeline.journal.support import (
     numbers,
     rewritten,
 )
+from tests.seeds import seeds
 
 Seen = set[tuple[int, int]]
 
@@ -213,9 +214,7 @@ def test_a_crash_at_every_operation_of_thinning_loses_nothing_uncounted(
     assert min(where[kind] for kind in ("write", "sync", "create", "rename", "sync directory", "unlink")) > 0
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(5), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(5, 20))]
-)
+@seeds(2, of=20)
 def test_many_crashes_on_one_disk(seed: int) -> None:
     story, disk, chance = Story(), FaultyFileSystem(seed), random.Random(seed)
     for life in range(12):

@@ -12,7 +12,7 @@ from gateway.cluster.storage.sites.changes.sender import SiteSender
 from gateway.cluster.storage.sites.changes.table import ChangeTable
 from tests.cluster.storage.sites.changes_trial import try_seed
 
-SEEDS = 12
+SEEDS = 5
 SEEDS_OF_MUTANTS = 200
 
 

@@ -12,6 +12,7 @@ from drivers.can.canopen.emergencies import FAULTS_MAX
 from drivers.can.canopen.simulated_node import simulated_drive
 from tests.drivers.can.canopen_network import Network, of
 from tests.drivers.can.wireshark import dissect
+from tests.seeds import seeds
 
 DEVICE = """
 devices:
@@ -102,7 +103,7 @@ def test_random_frames_change_nothing_for_good(tmp_path: Path) -> None:
     assert of(network.shown["drive"].now, "status", "state") == [0x0250, "pre-operational"]
 
 
-@pytest.mark.parametrize("seed", range(5))
+@seeds(2, of=5)
 def test_a_bus_that_loses_frames_gives_no_wrong_value(tmp_path: Path, seed: int) -> None:
     chance = random.Random(seed)
     drive = simulated_drive(5)

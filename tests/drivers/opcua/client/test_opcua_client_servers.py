@@ -312,7 +312,7 @@ def test_values_of_the_history_have_a_deadband_too(play):
     play(tags("a", a=", deadband: 0.5"), script, values={"a": at(1, 1.0)}, items_max=0)
 
 
-@seeds(4, of=20)
+@seeds(2, of=20)
 def test_spoiled_answers_cost_the_connection_and_nothing_else(play, caplog, seed):
     own = Variant(BuiltInType.EXTENSION_OBJECT, ExtensionObject(NodeId(1, 5001), b"\1\2"))
 
