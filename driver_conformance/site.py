@@ -18,8 +18,8 @@ from drivers.opcua.one_shot_client import Login, connected, logged_in
 from drivers.opcua.wire.values import NodeId
 from gateway.config.load import load
 from gateway.core.command import Outcome
+from gateway.core.figures import rfc3339
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.views.source import rfc3339
 from gateway.runtime.runtime import Gateway
 
 LINK: Final = "link"

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
+from gateway.core import figures
 from gateway.disk.state_directory import DOCUMENTS
 from gateway.terminal.hooks import collect
-from gateway.terminal.journal import EXIT_DAMAGED, parse_position, report_damage, size_text
+from gateway.terminal.journal import EXIT_DAMAGED, parse_position, report_damage
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
@@ -73,8 +74,8 @@ def as_object(lane: str, record: Record) -> dict[str, Any]:
     `q` names what is not good, `source` times that the device gave, `tq` times that cannot be trusted, `m`
     how many values were taken out before one.
     """
+    from gateway.core.figures import rfc3339
     from gateway.core.quality import describe
-    from gateway.pipeline.views.source import rfc3339
 
     batch = record.batch
     said: dict[str, Any] = {
@@ -121,7 +122,7 @@ def stat(directory: Path, *, is_verified: bool) -> int:
     filesystem = RealFileSystem()
     found = journal_directory(directory)
     views = look(found, filesystem)
-    echo(f"{found}: {size_text(sum(view.size_bytes for view in views))} in {len(views)} lanes")
+    echo(f"{found}: {figures.size(sum(view.size_bytes for view in views))} in {len(views)} lanes")
     for view in views:
         for line in _lane(view, filesystem, is_verified=is_verified):
             echo(line)
@@ -137,7 +138,7 @@ def stat(directory: Path, *, is_verified: bool) -> int:
 
 
 def _lane(view: LaneView, filesystem: FileSystem, *, is_verified: bool) -> Iterator[str]:
-    from gateway.pipeline.views.source import rfc3339
+    from gateway.core.figures import rfc3339
 
     records = sum(segment.records for segment in view.files)
     times = [
@@ -148,7 +149,7 @@ def _lane(view: LaneView, filesystem: FileSystem, *, is_verified: bool) -> Itera
     ]
     files = "1 segment" if len(view.files) == 1 else f"{len(view.files)} segments"
     yield (
-        f"lane {view.name}: {records} records, {size_text(view.size_bytes)} in {files}"
+        f"lane {view.name}: {records} records, {figures.size(view.size_bytes)} in {files}"
         f" ({view.unsealed} not sealed)"
     )
     if times:

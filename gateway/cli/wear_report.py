@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 from rich.table import Table
 
+from gateway.core import figures
 from gateway.core.point import Priority
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.costs import LinkCost
@@ -64,8 +65,8 @@ def print_wear(
     console.print()
     for name, cost in (("all", worst), (some, usual)):
         console.print(
-            f"{name:>4}: the journal grows by {_bytes(cost.bytes_per_day)} a day, the disk writes "
-            f"{_bytes(cost.disk_bytes_per_day)}: {_life(card.years(cost))}",
+            f"{name:>4}: the journal grows by {_estimated_size(cost.bytes_per_day)} a day, the disk writes "
+            f"{_estimated_size(cost.disk_bytes_per_day)}: {_life(card.years(cost))}",
             highlight=False,
         )
     packed = f"compressed to {min(usual.packed, worst.packed):.0%}" if worst.packed < 1 else "not compressed"
@@ -74,8 +75,8 @@ def print_wear(
         console,
         f"There are {worst.commits_per_s:.3g} commits a second, and each writes a page of {PAGE_BYTES} bytes "
         f"again. Records are {packed}, measured with made-up values. The life is that of a "
-        f"{_bytes(card.size_bytes)} card to which {_bytes(card.life_bytes)} can be written{guess}. Writes of "
-        "the file system and of the card itself are not included.",
+        f"{_estimated_size(card.size_bytes)} card to which {_estimated_size(card.life_bytes)} can be "
+        f"written{guess}. Writes of the file system and of the card itself are not included.",
     )
     years = card.years(usual)
     if years < WARN_YEARS:
@@ -101,10 +102,10 @@ def _table(worst: Wear, usual: Wear, some: str) -> Table:
         table.add_row(
             one.name,
             one.lane.name.lower(),
-            _bytes(one.buffer_bytes),
-            _bytes(one.bytes_per_day),
+            _estimated_size(one.buffer_bytes),
+            _estimated_size(one.bytes_per_day),
             _lasts(one),
-            _bytes(few.bytes_per_day),
+            _estimated_size(few.bytes_per_day),
             _lasts(few),
         )
     return table
@@ -115,6 +116,10 @@ def _lasts(one: StreamCost) -> str:
     if one.lasts_s is None:
         return "-"
     return _span(one.lasts_s) + (" *" if one.lasts_s >= one.keep_ns / 1e9 else "  ")
+
+
+def _estimated_size(size_bytes: float) -> str:
+    return figures.size(size_bytes, is_estimate=True)
 
 
 def _span(seconds: float) -> str:
@@ -128,14 +133,6 @@ def _life(years: float) -> str:
     if years > 100:
         return "over 100 years"
     return f"{years:.1f} years" if years >= 1 else f"{years * 365.25:.0f} days"
-
-
-def _bytes(size: float) -> str:
-    for unit in ("B", "kB", "MB", "GB"):
-        if size < 1000:
-            return f"{size:.3g} {unit}"
-        size /= 1000
-    return f"{size:.3g} TB"
 
 
 def _say(console: Console, text: str) -> None:

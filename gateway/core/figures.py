@@ -1,8 +1,10 @@
-"""Figures, and texts that may be long, as people read them."""
+"""Formats of sizes, durations, times, counts and long texts."""
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Sequence
+from datetime import UTC, datetime, tzinfo
 
 
 def duration(seconds: float) -> str:
@@ -34,14 +36,36 @@ def count(number: int) -> str:
     return f"{number / 1_000_000:.1f} M"
 
 
-def size(size_bytes: int) -> str:
-    """`0 B`, `1.2 MB`: decimal units, as disks are sold."""
-    amount = float(size_bytes)
-    for unit in ("B", "kB", "MB", "GB"):
-        if amount < 1000:
-            return f"{amount:.0f} {unit}" if unit == "B" else f"{amount:.1f} {unit}"
-        amount /= 1000
-    return f"{amount:.1f} TB"
+def size(size_bytes: float, *, is_estimate: bool = False) -> str:
+    """Return `0 B` or `1.2 MB`, in decimal units. An estimate has three significant digits at most."""
+    for unit in ("B", "kB", "MB", "GB", "TB"):
+        if size_bytes < 1000 or unit == "TB":
+            break
+        size_bytes /= 1000
+    digits = ".3g" if is_estimate else ".0f" if unit == "B" else ".1f"
+    return f"{size_bytes:{digits}} {unit}"
+
+
+def rfc3339(wall_ns: int) -> str:
+    """Return nanoseconds since 1970 as `2026-05-01T12:00:00.123Z`. Programs read this format."""
+    seconds, rest_ns = divmod(wall_ns, 1_000_000_000)
+    return f"{_to_the_second(seconds)}.{rest_ns // 1_000_000:03d}Z"
+
+
+@functools.lru_cache(maxsize=1024)  # thousands of rows have few different seconds
+def _to_the_second(seconds: int) -> str:
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}"
+
+
+def zoned_time(moment: datetime | str, zone: tzinfo) -> str:
+    """Return a time as `2026-05-01 14:00:00+02:00`. Raises `ValueError` for a text that is not RFC 3339."""
+    parsed = datetime.fromisoformat(moment) if isinstance(moment, str) else moment
+    return parsed.astimezone(zone).isoformat(sep=" ", timespec="seconds")
+
+
+def local_minute(time_ms: int) -> str:
+    """Return milliseconds since 1970 as `2026-05-01 14:00`, in this machine's time zone."""
+    return f"{datetime.fromtimestamp(time_ms / 1000).astimezone():%Y-%m-%d %H:%M}"
 
 
 def range_text(low: float | None, high: float | None) -> str:

@@ -27,7 +27,7 @@ from gateway.core.driver import (
     TagFindingDriver,
     TakeTags,
 )
-from gateway.core.figures import first_few
+from gateway.core.figures import first_few, rfc3339
 from gateway.core.frames import FrameLog
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout, Value
@@ -41,7 +41,7 @@ from gateway.pipeline.flow.image import Image, stale_after_ns
 from gateway.pipeline.flow.source_times import TimePolicy
 from gateway.pipeline.plan.compiled import Compiled, Link, fingerprint
 from gateway.pipeline.status.reports import Reports
-from gateway.pipeline.views.source import DeviceStatus, LinkStatus, rfc3339
+from gateway.pipeline.views.source import DeviceStatus, LinkStatus
 from gateway.runtime.failed_driver import FailedDriver
 from gateway.runtime.link_components import link_component
 from gateway.runtime.link_state import effective_report

@@ -48,9 +48,9 @@ class TerminalDocuments:
         """
         if self._state is None:
             return
+        from gateway.core.figures import rfc3339
         from gateway.disk.audit.series import Series
         from gateway.disk.filesystem import RealFileSystem
-        from gateway.pipeline.views.source import rfc3339
         from gateway.terminal.access_audit import audit_directory, who
 
         said = {

@@ -36,8 +36,3 @@ def report_damage(views: list[tuple[str, LaneView]]) -> int:
     if len(missing) > LISTED_MAX:
         echo(f"and {len(missing) - LISTED_MAX} more missing files", err=True)
     return EXIT_DAMAGED if damage or missing else 0
-
-
-def size_text(count: int) -> str:
-    """Format a number of bytes."""
-    return f"{count / 1e6:.1f} MB" if count >= 100_000 else f"{count} bytes"

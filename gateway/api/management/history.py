@@ -14,12 +14,12 @@ from gateway.api.management.catalogue import decimals_of
 from gateway.api.request import Answer, Refused, Request, answer
 from gateway.api.route import Route
 from gateway.config.time_parsing import moment_ns
+from gateway.core.figures import rfc3339
 from gateway.core.history import Bucket, Page, Question
 from gateway.core.role import Role
 from gateway.core.single import shortest_floats
 from gateway.pipeline.journal.historian import LIMIT_MAX
 from gateway.pipeline.views.history import HistorySource, QuestionError, make_question
-from gateway.pipeline.views.source import rfc3339
 
 TAGS_MAX: Final = 8
 AT_ONCE: Final = 2  # of the four that the historian takes: the others are for programs

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
@@ -13,6 +12,7 @@ import msgspec
 from gateway.aio.threads import Worker
 from gateway.api.request import Answer, Request, answer
 from gateway.api.route import Route
+from gateway.core.figures import zoned_time
 from gateway.core.role import Role
 from gateway.disk.audit.reading import newest_lines, series_files
 from gateway.pipeline.plan.spreadsheet import csv_table
@@ -161,7 +161,7 @@ class Records:
 def _local(time: str, zone: ZoneInfo) -> str:
     """In that zone, with its offset."""
     try:
-        return datetime.datetime.fromisoformat(time).astimezone(zone).isoformat(sep=" ", timespec="seconds")
+        return zoned_time(time, zone)
     except ValueError:  # a line that was written by hand
         return time
 

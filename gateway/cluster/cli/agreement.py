@@ -111,7 +111,7 @@ def promises(state: Path | None) -> Iterator[str]:
     """A line for each, and for what people decided otherwise than the other site."""
     from gateway.cluster.cli.storage_requests import ask
     from gateway.cluster.storage.api.agreement import PromisesView
-    from gateway.pipeline.views.source import rfc3339
+    from gateway.core.figures import rfc3339
 
     found = msgspec.json.decode(ask("GET", "/promises", state), type=PromisesView)
     if not found.promises and not found.conflicts:

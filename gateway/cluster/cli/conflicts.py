@@ -61,7 +61,7 @@ def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
 
 
 def _rows(conflict: Conflict) -> Iterator[tuple[str, ...]]:
-    from gateway.pipeline.views.source import rfc3339
+    from gateway.core.figures import rfc3339
 
     yield from (_row(conflict, choice) for choice in conflict.choices)
     for field in conflict.fields:
@@ -74,7 +74,7 @@ def _rows(conflict: Conflict) -> Iterator[tuple[str, ...]]:
 
 
 def _row(conflict: Conflict, choice: Choice) -> tuple[str, ...]:
-    from gateway.pipeline.views.source import rfc3339
+    from gateway.core.figures import rfc3339
 
     changed = rfc3339(choice.changed_ms * 1_000_000) or ""
     return conflict.key, choice.site, changed, _worded(choice)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from gateway.core import figures
 from gateway.disk.state_directory import usual_state
 from gateway.terminal.parameters import config_option, configuration
 from gateway.terminal.password import ask_passphrase, read_passphrase
@@ -135,7 +136,7 @@ def back_up(
     echo(
         f"{file}: {saved.head.gateway or 'a gateway'}, epoch {saved.head.epoch}: "
         f"{saved.config_files} configuration files, {saved.state_files} state files, "
-        f"{size_text(saved.raw_bytes)} in {size_text(saved.size)}"
+        f"{figures.size(saved.raw_bytes)} in {figures.size(saved.size)}"
     )
     if passphrase:
         echo("it is encrypted: without its passphrase nobody can restore it")
@@ -145,7 +146,7 @@ def back_up(
     if saved.head.has_console is not False and not saved.has_console_certificate:
         echo("the console's certificate and authority are not in it: they need --with-secrets, as root")
     if with_objects:
-        echo(f"objects of the storage platform: {size_text(saved.objects.size)}")
+        echo(f"objects of the storage platform: {figures.size(saved.objects.size)}")
     if saved.objects.damaged:
         echo(f"warning: {saved.objects.damaged} damaged chunks of objects are not in {file}", err=True)
     if saved.head.objects_left_out:
@@ -194,7 +195,7 @@ def list_backup(file: Path, *, passphrase_file: Path | None = None) -> None:
     echo(f"epoch    {head.epoch}")
     echo(f"journal  {head.journal_directory or 'in the state directory'}")
     items = read.manifest.files
-    echo(f"files    {len(items)}, {size_text(sum(item.size for item in items))}, all sound\n")
+    echo(f"files    {len(items)}, {figures.size(sum(item.size for item in items))}, all sound\n")
     for item in items:
         echo(f"{item.size:>12,}  {item.mode:03o}  {item.name}")
     _say_secrets(head)
@@ -279,7 +280,7 @@ def _say_data_left_out(head: Head) -> None:
 
 def _objects(head: Head) -> str:
     """How much of them is missing; nobody but root may know."""
-    size = "" if head.objects_left_out < 0 else f" ({size_text(head.objects_left_out)})"
+    size = "" if head.objects_left_out < 0 else f" ({figures.size(head.objects_left_out)})"
     return f"objects of the storage platform{size}"
 
 
@@ -295,14 +296,3 @@ def _say_secrets(head: Head) -> None:
 
 def _time(wall_ns: int) -> str:
     return f"{datetime.fromtimestamp(wall_ns / 1e9, UTC):%Y-%m-%d %H:%M:%S} UTC"
-
-
-def size_text(size: float) -> str:
-    """`12.3 MB`; powers of 1000."""
-    if size < 1000:
-        return f"{size:.0f} bytes"
-    for unit in ("kB", "MB", "GB"):
-        size /= 1000
-        if size < 1000:
-            return f"{size:.1f} {unit}"
-    return f"{size / 1000:.1f} TB"

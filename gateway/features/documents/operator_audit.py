@@ -8,13 +8,13 @@ from typing import Final, Literal
 import msgspec
 
 from gateway.core.clock import Clock
+from gateway.core.figures import rfc3339
 from gateway.core.tasks import RunInThread
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.features.documents.api import ContentRequest, DocumentRequest
 from gateway.features.documents.records import id_text
 from gateway.features.documents.search import DocumentQuery
-from gateway.pipeline.views.source import rfc3339
 
 
 class DocumentLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -22,6 +22,7 @@ from gateway.aio.threads import Worker
 from gateway.core.clock import Clock
 from gateway.core.document import Document
 from gateway.core.errors import StorageError, StorageFull
+from gateway.core.figures import rfc3339
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
@@ -29,7 +30,6 @@ from gateway.disk.state_directory import AUDIT_RESERVE
 from gateway.features.documents.disk_reserve import DiskReserve
 from gateway.features.documents.records import LANE, StoredDocument, id_of, id_text
 from gateway.features.documents.router import DocumentService
-from gateway.pipeline.views.source import rfc3339
 
 _log = logging.getLogger("gateway.documents")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from gateway.core.figures import duration
+from gateway.core.figures import duration, rfc3339
 from gateway.features.documents.api import (
     DocumentList,
     DocumentQueueView,
@@ -17,7 +17,6 @@ from gateway.features.documents.api import (
 from gateway.features.documents.records import id_text
 from gateway.features.documents.router import QueueStatus
 from gateway.features.documents.search import FoundDocument
-from gateway.pipeline.views.source import rfc3339
 
 STILL_S: Final = 60.0  # a queue that stands still for less is nobody's concern yet
 

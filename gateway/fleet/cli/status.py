@@ -5,14 +5,13 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Iterator, Sequence
-from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import click
 import msgspec
 
-from gateway.core.figures import counted, duration
+from gateway.core.figures import counted, duration, local_minute
 from gateway.fleet.cli.wait_option import WAIT_S
 from gateway.fleet.errors import FleetError
 from gateway.terminal.control_options import JSON_OPTION, state_option
@@ -265,7 +264,7 @@ def _gateway_details(gateway: GatewayView) -> Iterator[str]:
     reasons = gateway.attention or ((gateway.trouble,) if gateway.trouble else ())  # of an older server
     yield from (f"  ! {_one_line(reason)}" for reason in reasons)
     for part in gateway.installed:
-        since = f", since {_time(part.since_ms)}" if part.since_ms else ""
+        since = f", since {local_minute(part.since_ms)}" if part.since_ms else ""
         yield f"    {part.kind} {part.name} {part.version}{since}"
     for update in gateway.updates:
         if update.summary not in reasons:
@@ -280,18 +279,13 @@ def audit_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:
     if as_json:
         return (msgspec.json.encode(line).decode() for line in lines)
     return table(
-        [("TIME", "WHO", "DID"), *((_time(one.time_ms), one.by, _one_line(one.did)) for one in lines)]
+        [("TIME", "WHO", "DID"), *((local_minute(one.time_ms), one.by, _one_line(one.did)) for one in lines)]
     )
 
 
 def _one_line(text: str) -> str:
     """Gateways write reasons: none of them adds a row to a table."""
     return " ".join(text.split())
-
-
-def _time(moment_ms: int) -> str:
-    """In this machine's zone."""
-    return f"{datetime.fromtimestamp(moment_ms / 1000).astimezone():%Y-%m-%d %H:%M}"
 
 
 def fetch_file(state: Path | None, gateway: str, kind: FileKind, wait_s: float) -> bytes:

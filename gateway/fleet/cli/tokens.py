@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from datetime import datetime
 from pathlib import Path
 from typing import Final
 
 import click
 
+from gateway.core.figures import local_minute
 from gateway.terminal.control_options import JSON_OPTION, state_option
 from gateway.terminal.options import DURATION
 from gateway.terminal.text import echo, table
@@ -63,7 +63,7 @@ def create(
     echo(str(view.token))
     echo(
         f"The token {view.id} admits {counted(view.uses, 'gateway')} to the group {view.group} "
-        f"at {view.url}, until {_format_time(view.expires_ms)}.",
+        f"at {view.url}, until {local_minute(view.expires_ms)}.",
         err=True,
     )
     echo(f"It pins the root {view.root_fingerprint}. It cannot be shown again.", err=True)
@@ -93,7 +93,7 @@ def list_tokens(*, as_json: bool, state: Path | None) -> None:
             view.state,
             view.group,
             f"{view.used} of {view.uses}",
-            _format_time(view.expires_ms),
+            local_minute(view.expires_ms),
             view.created_by,
             view.note,
         )
@@ -119,7 +119,3 @@ def revoke(identifier: str, state: Path | None) -> None:
     echo(f"The token {view.id} is revoked.")
     if view.used:
         echo(f"It has admitted {counted(view.used, 'gateway')}: see `gateway fleet audit`.")
-
-
-def _format_time(time_ms: int) -> str:
-    return f"{datetime.fromtimestamp(time_ms / 1000).astimezone():%Y-%m-%d %H:%M}"

@@ -15,7 +15,7 @@ from gateway.config.zones import zone_of
 from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms, uplink_source
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
-from gateway.core.figures import size
+from gateway.core.figures import rfc3339, size
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.delivery.budget import ALARM_AT, BudgetMeter, BudgetUse
@@ -24,7 +24,7 @@ from gateway.pipeline.delivery.sparing import Sparing
 from gateway.pipeline.flow.outbox import Outbox
 from gateway.pipeline.flow.thinning import Thinning
 from gateway.pipeline.flow.uplink import UplinkReport
-from gateway.pipeline.views.source import BudgetStatus, rfc3339
+from gateway.pipeline.views.source import BudgetStatus
 
 _log = logging.getLogger("gateway.uplink")
 

@@ -9,11 +9,12 @@ from typing import Final
 import msgspec
 
 from gateway.core.clock import Clock
+from gateway.core.figures import rfc3339
 from gateway.pipeline.delivery.line_state import LineJudge, LineState
 from gateway.pipeline.flow.outbox import Outbox
 from gateway.pipeline.flow.uplink import UplinkReport
 from gateway.pipeline.views.lines import LineInterval, LineView
-from gateway.pipeline.views.source import BudgetStatus, rfc3339
+from gateway.pipeline.views.source import BudgetStatus
 
 NEED_S: Final = 30.0  # over which what there is to send is smoothed
 FULL_SHARE: Final = 0.5  # of that time, from which on a line counts as full

@@ -12,12 +12,12 @@ import msgspec
 
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
+from gateway.core.figures import rfc3339
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.delivery.refused import ORPHAN_ADVICE, RefusedMessages
 from gateway.pipeline.views.refused import RefusedDone, RefusedList, RefusedRequest, RefusedTopicView
-from gateway.pipeline.views.source import rfc3339
 
 # A Sparkplug uplink stores records, not messages. Only this prefix shows the kind of a removed uplink.
 _SPARKPLUG_RECORD: Final = b"\x82\xa7layouts"

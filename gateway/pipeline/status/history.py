@@ -13,13 +13,14 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import StorageError
+from gateway.core.figures import rfc3339
 from gateway.core.history import Page, Question
 from gateway.core.service import Service
 from gateway.pipeline.journal.historian import HistoryError, Pages, RunningEpoch
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.retention import RetentionStats
 from gateway.pipeline.plan.subscriptions import LANES
-from gateway.pipeline.views.source import HistoryStatus, rfc3339
+from gateway.pipeline.views.source import HistoryStatus
 
 _log = logging.getLogger("gateway.history")
 

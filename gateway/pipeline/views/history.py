@@ -15,6 +15,7 @@ from gateway.config.scalars import shown
 from gateway.config.time_parsing import moment_ns
 from gateway.config.zones import zone_of
 from gateway.core.errors import GatewayError
+from gateway.core.figures import rfc3339
 from gateway.core.history import Bucket, Page, Question
 from gateway.core.point import INNER, ValueType
 from gateway.core.quality import BAD, GOOD, PARTIAL, SPAN_START, UNCERTAIN, describe, is_bad
@@ -25,7 +26,7 @@ from gateway.pipeline.journal.historian import LIMIT_MAX
 from gateway.pipeline.translate.match import Match, check_match
 from gateway.pipeline.translate.payload import label_of
 from gateway.pipeline.views.history_spans import spans_of
-from gateway.pipeline.views.source import PlainValue, plain_value, rfc3339
+from gateway.pipeline.views.source import PlainValue, plain_value
 
 LIMIT_DEFAULT: Final = 1000
 TAGS_MAX: Final = 100  # patterns in one question

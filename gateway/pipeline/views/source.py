@@ -7,14 +7,13 @@ the gateway started and only grows; `*_per_s` is measured over the last seconds.
 
 from __future__ import annotations
 
-import datetime
-import functools
 import math
 from collections.abc import Callable
 from typing import Any, Literal, Protocol, TypeAlias
 
 import msgspec
 
+from gateway.core.figures import rfc3339
 from gateway.core.metrics import Family
 from gateway.core.point import Point, Value
 from gateway.core.quality import Quality, describe, is_bad
@@ -371,18 +370,6 @@ class StatusSource(Protocol):
     def families(self) -> tuple[Family, ...]:
         """Metrics of single rooms, in addition to those derived from `status`."""
         ...
-
-
-def rfc3339(wall_ns: int) -> str:
-    """Nanoseconds since 1970 as `2026-05-01T12:00:00.123Z`."""
-    seconds, rest_ns = divmod(wall_ns, 1_000_000_000)
-    return f"{_to_the_second(seconds)}.{rest_ns // 1_000_000:03d}Z"
-
-
-@functools.lru_cache(maxsize=1024)
-def _to_the_second(seconds: int) -> str:
-    """Cached: thousands of rows have few different seconds."""
-    return f"{datetime.datetime.fromtimestamp(seconds, datetime.UTC):%Y-%m-%dT%H:%M:%S}"
 
 
 def point_view(

@@ -9,6 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
+from gateway.core import figures
 from gateway.core.document import Document
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.backup import encryption
@@ -78,7 +79,7 @@ def run(*words: object, code: int = 0) -> str:
 def test_stat_says_who_waits_for_what(state: Path) -> None:
     said = run("journal", "stat", state)
     assert "documents: 3 records" in said
-    assert f"1 large objects with {len(SCAN)} bytes" in said
+    assert f"1 large objects with {figures.size(len(SCAN))}" in said
     size = len(SECRET)
     assert f"  for archive: 2 wait, {5 + size} bytes (as last saved)" in said
     assert (

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from gateway.core.figures import rfc3339
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST, GOOD, OUT_OF_RANGE, UNCERTAIN, Quality
-from gateway.pipeline.views.source import point_view, rfc3339
+from gateway.pipeline.views.source import point_view
 
 POINT = Point(device="boiler", tag="state", type=ValueType.INT, unit="K", labels=((0, "off"), (3, "heating")))
 AT_NS = 1_777_636_800_123_456_789  # 2026-05-01T12:00:00.123456789Z

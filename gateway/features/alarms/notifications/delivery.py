@@ -11,6 +11,7 @@ import msgspec
 
 from gateway.aio.blocking_call import BlockingCall
 from gateway.core.alarms import AlarmPriority
+from gateway.core.figures import rfc3339
 from gateway.features.alarms.notifications.config import MailServer, Recipient
 from gateway.features.alarms.notifications.mail import (
     ContentRefused,
@@ -25,7 +26,6 @@ from gateway.features.alarms.notifications.template import render_body, render_h
 from gateway.features.alarms.notifications.text import Sender, body, subject
 from gateway.features.alarms.notifications.uplink_message import Publish, publish
 from gateway.features.alarms.notifications.webhook import post
-from gateway.pipeline.views.source import rfc3339
 
 _log = logging.getLogger("gateway.notify")
 T = TypeVar("T")

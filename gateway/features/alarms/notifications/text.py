@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.alarms import GONE
-from gateway.core.figures import exact
+from gateway.core.figures import exact, zoned_time
 from gateway.features.alarms.notifications.outbox import Piece, worst_first
 
 SUBJECT_CHARACTERS_MAX: Final = 150
@@ -54,9 +54,9 @@ def _of_piece(sender: Sender, piece: Piece) -> Iterator[str]:
     limit = "" if alarm.limit is None else f", limit {exact(alarm.limit)}"
     yield plain(f"  {place}{value}{limit}")
     if alarm.since:
-        yield f"  since {_local(alarm.since, sender.zone)}"
+        yield f"  since {zoned_time(alarm.since, sender.zone)}"
     if piece.what == "over":
-        yield f"  until {_local(alarm.changed, sender.zone)}"
+        yield f"  until {zoned_time(alarm.changed, sender.zone)}"
         if alarm.comment == GONE:
             yield "  removed from the configuration: the condition may still exist"
     elif alarm.state == "latched":
@@ -64,11 +64,6 @@ def _of_piece(sender: Sender, piece: Piece) -> Iterator[str]:
     if piece.occurrences > 1:
         yield f"  raised {piece.occurrences} times since the last message"
     yield ""
-
-
-def _local(time: str, zone: datetime.tzinfo) -> str:
-    moment = datetime.datetime.fromisoformat(time).astimezone(zone)
-    return moment.isoformat(sep=" ", timespec="seconds")
 
 
 def plain(text: str) -> str:

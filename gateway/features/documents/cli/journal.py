@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
-from gateway.terminal.journal import parse_position, report_damage, size_text
+from gateway.core import figures
+from gateway.terminal.journal import parse_position, report_damage
 
 if TYPE_CHECKING:
     from gateway.features.documents.inspection import DocumentsView
@@ -41,8 +42,8 @@ def journal_documents(directory: Path, after: str) -> None:
 
 def _without_contents(stored: StoredDocument, waiting: Sequence[str]) -> dict[str, Any]:
     """Return the fields to print. The routing fields may be patient data, and are left out."""
+    from gateway.core.figures import rfc3339
     from gateway.features.documents.records import id_text
-    from gateway.pipeline.views.source import rfc3339
 
     document = stored.document
     fields: dict[str, Any] = {
@@ -64,13 +65,15 @@ def _without_contents(stored: StoredDocument, waiting: Sequence[str]) -> dict[st
 def stat_lines(view: DocumentsView) -> Iterator[str]:
     """Yield the size of the stored documents, and the backlog of each destination."""
     count, size = view.objects()
-    spool = f", {count} large objects with {size_text(size)}" if count else ""
+    spool = f", {count} large objects with {figures.size(size)}" if count else ""
     records = sum(segment.records for segment in view.lane.files)
-    yield f"documents: {records} records, {size_text(view.lane.size_bytes)}{spool}"
+    yield f"documents: {records} records, {figures.size(view.lane.size_bytes)}{spool}"
     for queue in view.queues():
         held = "" if queue.held is None else f"; held: {queue.held}"
         waits = (
-            f"{queue.waiting} wait, {size_text(queue.waiting_bytes)}" if queue.waiting else "has everything"
+            f"{queue.waiting} wait, {figures.size(queue.waiting_bytes)}"
+            if queue.waiting
+            else "has everything"
         )
         lost = f", {queue.lost} lost" if queue.lost else ""
         yield f"  for {queue.name}: {waits}{lost}{held} (as last saved)"

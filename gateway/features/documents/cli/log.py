@@ -13,8 +13,7 @@ import msgspec
 from gateway.client.audit_files import audit_lines
 from gateway.config.time_parsing import moment_ns
 from gateway.core.errors import GatewayError
-from gateway.core.figures import first_few
-from gateway.pipeline.views.source import rfc3339
+from gateway.core.figures import first_few, rfc3339
 from gateway.terminal.http_client import usual_state
 from gateway.terminal.text import table
 
