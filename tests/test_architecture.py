@@ -347,6 +347,23 @@ def test_every_tls_client_trusts_the_same_certificates_on_each_python() -> None:
     assert lines_with(re.compile(r"create_default_context"), source) == []
 
 
+IMPORTS_HTTP_LIBRARY = re.compile(
+    r"^\s*(?:(?:import|from) (?:h11|http\.client|http\.server|urllib\.request)\b"
+    r"|from http import .*\b(?:client|server)\b|from urllib import .*\brequest\b)"
+)
+EXTENDS_UVICORN = {"gateway.api.lingering_http", "gateway.api.web_connection"}
+
+
+def test_only_the_shared_modules_import_an_http_library() -> None:
+    """A server or client of its own would lack their limits and deadlines."""
+    source = [
+        path
+        for path in files_with(("h11", "http", "urllib"), python_files(*RUNTIME))
+        if not module_name(path).startswith("gateway.aio.http.") and module_name(path) not in EXTENDS_UVICORN
+    ]
+    assert lines_with(IMPORTS_HTTP_LIBRARY, source) == []
+
+
 IMPORTS_A_TEST = re.compile(
     r"^\s*(?:from|import) [\w.]*\.test_\w+|^\s*from [\w.]+ import (?:\([^)]*|.*)\btest_\w+", re.MULTILINE
 )

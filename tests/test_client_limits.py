@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from snap7.error import S7ConnectionError
@@ -15,6 +16,7 @@ from drivers.fhir.rest import http_client
 from drivers.fhir.rest.address import read_address
 from drivers.hl7.client import MllpClient
 from drivers.s7.iso import IsoConnection
+from gateway.aio import exchange
 from gateway.aio.clock import SystemClock
 from gateway.aio.exchange import ResponseTooLarge
 from gateway.aio.http.client_session import ClientSession
@@ -26,8 +28,9 @@ from gateway.cluster.storage.sites.wire import frames
 from gateway.config.console import ConsoleOpenId
 from gateway.config.values import HostPort
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
+from gateway.fleet.agent import web
 from gateway.fleet.agent.web import HEADER_BYTES_MAX, StallLimits, WebClient
-from gateway.fleet.errors import SourceUnavailable
+from gateway.fleet.errors import SourceUnavailable, UpdateRefused
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing import connection as pairing
 from gateway.terminal.gateway_client import GatewayClient
@@ -141,6 +144,20 @@ def test_a_download_below_the_minimum_rate_is_given_up() -> None:
         client = WebClient(f"http://127.0.0.1:{port}", patience=StallLimits(silent_s=SHORT_S))
         with pytest.raises(SourceUnavailable, match="next to nothing"):
             client.download("file", lambda *_: None, offset=0, bytes_max=10**9)
+
+
+def test_a_download_is_not_given_up_for_its_own_delays(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Both the speed limit and the disk take longer than the timeout."""
+    delays_s: list[float] = []
+    for module in (web, exchange):
+        monkeypatch.setattr(
+            module, "time", SimpleNamespace(monotonic=lambda: sum(delays_s), sleep=delays_s.append)
+        )
+    with serving(FLOOD) as port:
+        limits = StallLimits(silent_s=1000, bytes_per_s_min=1e9)
+        client = WebClient(f"http://127.0.0.1:{port}", bytes_per_s=1, patience=limits)
+        with pytest.raises(UpdateRefused, match="more than 50,000 bytes"):
+            client.download("file", lambda *_: delays_s.append(2000), offset=0, bytes_max=50_000)
 
 
 @reaches("gateway.fleet.agent.web.HEADER_BYTES_MAX")
