@@ -25,15 +25,12 @@ def console(context: click.Context, listen: str, state: Path | None) -> None:
     """
     if context.invoked_subcommand is not None:
         return
-    from gateway.aio.loop import run as run_loop
+    from gateway.aio.process import run_process
     from gateway.console.server import ConsoleServer
-    from gateway.pipeline.status.logs import set_up_logs
 
-    set_up_logs(level="INFO")
     logging.getLogger("uvicorn").setLevel("WARNING")
     socket = find_console_socket(state)
-    server = ConsoleServer(socket, files=console_files(socket), listen=listen)
-    raise SystemExit(run_loop(server.run()))
+    run_process(lambda: ConsoleServer(socket, files=console_files(socket), listen=listen).run())
 
 
 @console.command(short_help="Print the code for the first administrator.")

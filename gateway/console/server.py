@@ -6,7 +6,6 @@ import asyncio
 import gc
 import logging
 import os
-import signal
 import socket
 import sys
 import time
@@ -16,6 +15,7 @@ from typing import Final
 import msgspec
 
 from gateway.aio.memory import keep_blocks
+from gateway.aio.process import on_stop_signal
 from gateway.aio.waiting import wait_at_most
 from gateway.api.management.wire import ConsoleState, Settings
 from gateway.api.server_tls import NoCertificate, ServerTls
@@ -58,9 +58,7 @@ class ConsoleServer:
     async def run(self) -> int:
         """0 after SIGINT or SIGTERM. Raises `GatewayError` if it cannot listen at the start."""
         keep_blocks(_KEPT_BLOCK_BYTES)
-        loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, self._stop)
+        on_stop_signal(self._stop)
         link = self._app.gateway
         link.told = self._told
         tasks = [asyncio.create_task(link.run()), asyncio.create_task(self._renew())]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import signal
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager
 from typing import Final
@@ -17,6 +16,7 @@ from drivers.can.bus.network_interface import read_interface
 from drivers.can.bus.opening import open_bus
 from drivers.can.models import CanLink
 from drivers.can.wire.frame import Frame
+from gateway.aio.process import on_stop_signal
 from gateway.client.probe.links import link_of_options
 from gateway.core.errors import GatewayError
 from gateway.terminal.control_options import Command
@@ -136,9 +136,7 @@ def lost_frames(report: BusReport) -> int:
 async def until_told(work: Awaitable[None], *, for_s: float | None) -> None:
     """Do the work to its end, until Ctrl-C or SIGTERM, or for so long."""
     task = asyncio.ensure_future(work)
-    loop = asyncio.get_running_loop()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, task.cancel)
+    on_stop_signal(task.cancel)
     with contextlib.suppress(TimeoutError, asyncio.CancelledError):
         async with asyncio.timeout(for_s):
             await task

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import signal
 import time
 from collections.abc import Sequence
 from typing import Final
@@ -16,6 +15,7 @@ from drivers.modbus.tools.simulator.serve import Place, Server
 from drivers.modbus.tools.simulator.units import Units, make_units
 from drivers.modbus.tools.words import Quit, Words
 from gateway.aio.clock import SystemClock
+from gateway.aio.process import on_stop_signal
 from gateway.aio.waiting import wait_at_most
 from gateway.client.simulate.screen import say, show
 from gateway.config.site import DeviceSpec
@@ -96,9 +96,7 @@ class _Run:
         self._board.struck(link, fault, unit, at_s=time.monotonic())
 
     async def run(self, for_s: float | None) -> int:
-        loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, self._stop.set)
+        on_stop_signal(self._stop.set)
         failure: GatewayError | None = None
         try:
             async with asyncio.TaskGroup() as group:

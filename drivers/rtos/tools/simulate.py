@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import signal
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -15,6 +14,7 @@ from drivers.rtos.config import RtosLink
 from drivers.rtos.simulated_board import board_of
 from firmware_bridge.simulation.board import FAULTS, SimulatedBoard
 from gateway.aio.lines_in import on_lines
+from gateway.aio.process import on_stop_signal
 from gateway.aio.tcp import socket_address
 from gateway.aio.waiting import wait_at_most
 from gateway.client.simulate.screen import say
@@ -69,8 +69,7 @@ async def simulate(board: SimulatedBoard, listen: HostPort, *, for_s: float | No
     def now_us() -> int:
         return (time.monotonic_ns() - began_ns) // 1000
 
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, stop.set)
+    on_stop_signal(stop.set)
     try:
         transport, _ = await loop.create_datagram_endpoint(
             lambda: BoardPeer(board, now_us), (listen.host, listen.port)

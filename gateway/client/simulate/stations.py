@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import signal
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, Protocol
@@ -13,6 +12,7 @@ import msgspec
 from gateway.aio.clock import SystemClock
 from gateway.aio.lines_in import on_lines
 from gateway.aio.loop import run as run_loop
+from gateway.aio.process import on_stop_signal
 from gateway.aio.waiting import wait_at_most
 from gateway.client.simulate.moving import MovingValues, Server
 from gateway.client.simulate.near import near
@@ -144,9 +144,7 @@ def _behind(first: HostPort, number: int) -> HostPort:
 async def _serve(served: Sequence[Stations], *, for_s: float | None) -> int:
     """All of them, until SIGINT, SIGTERM, `quit` or for so long."""
     stop = asyncio.Event()
-    loop = asyncio.get_running_loop()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, stop.set)
+    on_stop_signal(stop.set)
     on_lines(lambda line: _execute(line, served, stop))
     async with asyncio.TaskGroup() as group:
         tasks = [

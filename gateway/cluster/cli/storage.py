@@ -24,13 +24,10 @@ def storage(state: Path | None) -> None:
     if advice := what_to_install("grpc"):
         raise GatewayError(advice)
     from gateway.aio.clock import SystemClock
-    from gateway.aio.loop import run as run_loop
     from gateway.aio.memory import keep_blocks
+    from gateway.aio.process import run_process
     from gateway.cluster.storage.process import StorageProcess
-    from gateway.pipeline.status.logs import set_up_logs
 
-    set_up_logs(level="INFO")
     keep_blocks(_BLOCK_BYTES)
     socket = find_console_socket(state)
-    process = StorageProcess(socket, files=storage_files(socket), clock=SystemClock())
-    raise SystemExit(run_loop(process.run()))
+    run_process(lambda: StorageProcess(socket, files=storage_files(socket), clock=SystemClock()).run())

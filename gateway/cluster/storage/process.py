@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import gc
 import logging
-import signal
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
@@ -15,6 +14,7 @@ from typing import Final
 import msgspec
 
 from gateway.aio.crashes import CrashLog
+from gateway.aio.process import on_stop_signal
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.waiting import wait_at_most
 from gateway.api.certificates import CertificateInfo
@@ -77,9 +77,7 @@ class StorageProcess:
 
     async def run(self) -> int:
         """0 after a signal, and where the configuration wants no platform."""
-        loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, self._stop)
+        on_stop_signal(self._stop)
         self._gateway.told_storage = self._told
         self._gateway.tell(self._state)
         linking = asyncio.create_task(self._gateway.run())

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-import signal
 import time
 from typing import Final
 
@@ -16,6 +15,7 @@ import click
 
 from drivers.kinds import DEFAULT_DRIVER
 from gateway.aio import loop as event_loop
+from gateway.aio.process import on_stop_signal
 from gateway.client.plant import Plant
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.plugin import ServedPlant
@@ -55,9 +55,7 @@ async def run(*, port: int, seed: int | None) -> None:
         raise GatewayError(f"driver {DEFAULT_DRIVER} serves no plant")
     simulation = Simulation(plant, served, seed=seed)
     stop = asyncio.Event()
-    loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stop.set)
+    on_stop_signal(stop.set)
     simulation.tick()
     async with asyncio.TaskGroup() as group:
         serving = group.create_task(served.serve(lambda: echo(f"ready {served.address}")))

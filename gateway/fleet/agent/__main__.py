@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import argparse
-import asyncio
 import sys
 from pathlib import Path
 
-from gateway.aio.backports import correct_asyncio
+from gateway.aio.process import run_process
 from gateway.fleet.agent.process import run_agent
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
-from gateway.pipeline.status.logs import set_up_logs
 from gateway.terminal.http_client import usual_state
 
 
@@ -22,10 +20,8 @@ def main() -> None:
     )
     parser.add_argument("--state", type=Path, metavar="DIR", help="state directory of the gateway")
     state = parser.parse_args().state or usual_state()
-    set_up_logs()
-    correct_asyncio()
     try:
-        asyncio.run(run_agent(Locations.of(state.absolute())))
+        run_process(lambda: run_agent(Locations.of(state.absolute())), is_small=True)
     except FleetError as error:
         sys.exit(f"gateway: {error}")
 

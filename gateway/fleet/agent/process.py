@@ -6,13 +6,13 @@ import asyncio
 import contextlib
 import logging
 import os
-import signal
 import sys
 from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any, Final
 
 from gateway.aio.clock import SystemClock
+from gateway.aio.process import on_stop_signal
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
@@ -185,7 +185,6 @@ class AgentProcess:
 async def run_agent(locations: Locations) -> None:
     """Until SIGTERM or SIGINT, or until it ends by itself. Raises `FleetError`."""
     task = asyncio.create_task(AgentProcess(locations, SystemClock()).run())
-    for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+    on_stop_signal(task.cancel)
     with contextlib.suppress(asyncio.CancelledError):
         await task

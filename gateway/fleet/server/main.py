@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
 import gc
 import resource
-import signal
 from pathlib import Path
-from typing import Final
+from typing import Final, NoReturn
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.loop import run
+from gateway.aio.process import on_stop_signal, run_process
 from gateway.fleet.locations import Locations
-from gateway.pipeline.status.logs import set_up_logs
 
 DESCRIPTORS: Final = 16_384  # for each connection one, and one for the file that it gets
 
 
-def serve_fleet(state: Path) -> None:
-    """Until SIGTERM or SIGINT. Raises `FleetError`."""
+def serve_fleet(state: Path) -> NoReturn:
+    """Serve until SIGTERM or SIGINT, then exit. Raises `FleetError`."""
     from gateway.fleet.server.process import ServerProcess
 
-    set_up_logs(level="INFO")
     allowed, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     if allowed < DESCRIPTORS:
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(DESCRIPTORS, most), most))
@@ -29,8 +25,7 @@ def serve_fleet(state: Path) -> None:
 
     async def serve() -> None:
         process = ServerProcess(Locations.of(state), clock=SystemClock())
-        for number in (signal.SIGTERM, signal.SIGINT):
-            asyncio.get_running_loop().add_signal_handler(number, process.stop)
+        on_stop_signal(process.stop)
         await process.run()
 
-    run(serve())
+    run_process(serve)

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.aio.clock import SystemClock
+from gateway.aio.process import on_stop_signal
 from gateway.client.simulate.site import SimulatedSite
 from gateway.config.load import load
 from gateway.config.site import Site
@@ -110,8 +111,7 @@ class _Plant:
         )
         async with asyncio.TaskGroup() as group:
             work = group.create_task(self._work(simulated, broker, for_s))
-            for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-                asyncio.get_running_loop().add_signal_handler(number, work.cancel)
+            on_stop_signal(work.cancel, signal.SIGHUP)
 
     async def _work(self, simulated: SimulatedSite, broker: brokers.BrokerKind, for_s: float | None) -> None:
         simulators = simulators_of(self._site)
