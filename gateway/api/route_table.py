@@ -13,7 +13,6 @@ import msgspec
 from gateway.api.request import Listener, Refused
 from gateway.api.route import Fallback, Route
 from gateway.config.features import InstalledFeature, features
-from gateway.config.packages import PluginFault, loaded
 from gateway.core.errors import InvariantError
 
 if TYPE_CHECKING:  # the console has a table too, but no ports
@@ -161,10 +160,11 @@ class RouteTable:
         owned = {prefix for prefix, owner in self._owners.items() if owner is source}
         self._unloaded.difference_update(owned)
         try:
-            built = loaded(f"the routes of feature {source.feature}", lambda: _checked(source))
-        except PluginFault as error:
+            built = _checked(source)
+        except Exception as error:  # noqa: BLE001 - the other routes keep working; it is logged
             self._failed.update(owned)
-            self.faults.append(str(error))
+            reason = f"{type(error).__name__}: {error}"
+            self.faults.append(f"the routes of feature {source.feature} cannot be loaded: {reason}")
             _log.error("cannot load routes", extra={"feature": source.feature}, exc_info=error)
         else:
             self._add(declared for declared in built if _prefix_of(declared, self._root) in owned)

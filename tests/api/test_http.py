@@ -18,12 +18,14 @@ from hypothesis import strategies as st
 
 from gateway.aio.threads import Worker
 from gateway.api import http, http_connection
-from gateway.api.answers import Pending, Response
 from gateway.api.http import HttpServer
 from gateway.api.http_connection import HttpConnection
+from gateway.api.request import Answer, Listener
+from gateway.api.v1_router import Pending, V1Router
 from gateway.core.admission import ConnectionTable
 from gateway.pipeline.views.source import Points, Status
 from tests.api.fake_source import FakeSource, plant_status, point
+from tests.api.v1_rig import ask, http_server, status_router
 from tests.api.web_rig import _Wire
 from tests.declared_limits import reaches
 from tests.patience import patience
@@ -36,7 +38,7 @@ def serve(scenario: Scenario, *, loop_factory: Callable[[], asyncio.AbstractEven
 
     async def main() -> None:
         source = FakeSource()
-        server = HttpServer(source, host="127.0.0.1", port=0)
+        server = http_server(source)
         await server.start()
         try:
             async with asyncio.timeout(patience(20)):
@@ -49,7 +51,7 @@ def serve(scenario: Scenario, *, loop_factory: Callable[[], asyncio.AbstractEven
 
 
 def test_a_client_that_takes_nothing_does_not_hold_up_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http.Routes, "answer", lambda *_args, **_more: Response(200, bytes(32 << 20)))
+    monkeypatch.setattr(V1Router, "answer", lambda *_args, **_more: Answer(200, bytes(32 << 20)))
     monkeypatch.setattr(http, "CLOSE_TIMEOUT_S", 0.05)
     aborted: list[object] = []
     monkeypatch.setattr(
@@ -299,7 +301,7 @@ def test_a_scanner_does_not_displace_a_client_that_keeps_its_connection() -> Non
 def test_the_seventeenth_connection_is_told_so_where_all_are_being_answered(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(http.Routes, "answer", lambda *_args, **_more: Pending(is_brief=True))
+    monkeypatch.setattr(V1Router, "answer", lambda *_args, **_more: Pending(is_brief=True))
 
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         pairs = [await asyncio.open_connection(*server.address) for _ in range(http.CONNECTIONS_MAX)]
@@ -392,7 +394,7 @@ PIECES = [b"GET ", b"/healthz", b" HTTP/1.1", b"\r\n", b"Host: ", b"localhost", 
 def test_any_bytes_get_answers_or_a_close_and_nothing_else(data: bytes, cut: int) -> None:
     async def main() -> None:
         worker = Worker("http")
-        routes, wire = http.Routes(FakeSource(), worker=worker), _Wire()
+        routes, wire = status_router(FakeSource(), worker), _Wire()
         connection = HttpConnection(routes, set(), worker, table=ConnectionTable(1), is_loopback=True)
         connection.connection_made(wire)  # type: ignore[arg-type]  # only what is used
         for start in range(0, len(data), cut):
@@ -411,7 +413,7 @@ def test_pipelined_requests_leave_other_callbacks_their_turn(monkeypatch: pytest
 
     async def main() -> None:
         worker = Worker("http")
-        routes, wire = http.Routes(FakeSource(), worker=worker), _Wire()
+        routes, wire = status_router(FakeSource(), worker), _Wire()
         connection = HttpConnection(routes, set(), worker, table=ConnectionTable(1), is_loopback=True)
         connection.connection_made(wire)  # type: ignore[arg-type]  # only what is used
         connection.data_received(get("/healthz") * 20)
@@ -479,7 +481,12 @@ def test_the_fake_is_what_the_protocol_asks_for() -> None:
 
 
 def asked(source: FakeSource, method: bytes, target: str, *, is_local: bool = True) -> tuple[int, object]:
-    answer = http.Routes(source, worker=Worker("http")).answer(method, target.encode(), "", is_local=is_local)
+    answer = ask(
+        status_router(source, Worker("http")),
+        method.decode(),
+        target,
+        listener=Listener.LOOPBACK if is_local else Listener.NETWORK,
+    )
     return answer.code, json.loads(answer.body)
 
 

@@ -26,7 +26,8 @@ def scrape(source: FakeSource) -> dict[tuple[str, tuple[tuple[str, str], ...]], 
 
 def test_the_library_is_not_loaded_before_somebody_scrapes() -> None:
     program = (
-        "import sys, gateway.runtime.runtime, gateway.api.routes; print('prometheus_client' in sys.modules)"
+        "import sys, gateway.runtime.runtime, gateway.api.host_routes;"
+        " print('prometheus_client' in sys.modules)"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert done.stdout == "False\n"

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
-from gateway.api.management.rights import RIGHTS
+from tests.api.roles import RIGHTS
 from tests.appliance.full_site import FullSite
 
 # Every GET route without a parameter is compared, also a new one, unless it is listed here.

@@ -6,23 +6,25 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from gateway.aio.threads import Worker
 from gateway.api.management.configuration_kept import record_kept
-from gateway.api.management.configuration_setup import ConfigurationPorts
+from gateway.api.ports import Configuration, Ports
 from gateway.change.snapshot import ComponentSnapshot, DeviceSnapshot, GatewaySnapshot, Probing
 from gateway.change.transaction import Transaction, TransactionPorts
 from gateway.change.trial_record import TrialRecord
 from gateway.core.clock import Clock
 from gateway.disk.filesystem import FileSystem, RealFileSystem
+from tests.api.v1_rig import ports_with
 
 
 class StandIn:
     """Has the link `plc` with the device `oven`, and a console."""
 
     def __init__(self, home: Path, state: Path, clock: Clock, filesystem: FileSystem | None = None) -> None:
-        self.home, self.state = home, state
+        self.home, self.state, self.clock = home, state, clock
         self.link = self.device = self.console = "ok"
         self.pending: tuple[str, ...] = ()
         self.errors: Callable[[], Sequence[str]] = tuple
@@ -43,16 +45,20 @@ class StandIn:
             )
         )
 
-    def configuration_ports(self, try_out: Any) -> ConfigurationPorts:
-        return ConfigurationPorts(
-            home=self.home,
+    def configuration_ports(self, try_out: Any) -> Ports:
+        configuration = SimpleNamespace(
             main_file=self.home / "gateway.yaml",
-            filesystem=RealFileSystem(),
             try_out=try_out,
-            transaction=self.transaction,
+            transaction=lambda: self.transaction,
             restart_pending=lambda: self.pending,
             restart=self._restart,
-            launch=self.launch,
+        )
+        return ports_with(
+            host={Configuration: configuration},
+            clock=self.clock,
+            state=self.state,
+            filesystem=RealFileSystem(),
+            supervisor=SimpleNamespace(launch=self.launch),
         )
 
     def launch(self, _name: str, work: Coroutine[Any, Any, None]) -> None:

@@ -12,8 +12,7 @@ from typing import Any
 import pytest
 
 from gateway.aio.threads import Worker
-from gateway.api.http import HttpServer
-from gateway.cluster.api import Applied, ClusterSource, KeyView
+from gateway.cluster.api import Applied, ClusterSource, KeyView, routes
 from gateway.cluster.contents import Contents
 from gateway.cluster.file_api import ClusterFiles
 from gateway.cluster.wire import files as limits
@@ -21,6 +20,7 @@ from gateway.cluster.wire.files import FileReference
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
 from tests.api.fake_source import FakeSource
+from tests.api.v1_rig import http_server, ports_with
 from tests.declared_limits import reaches
 from tests.patience import patience
 
@@ -35,6 +35,12 @@ class Store(ClusterSource):
         self.keys: dict[str, str] = {"text": "42"}
         self.contents = Contents(folder / "files", RealFileSystem())
         self.worker = Worker("test")
+
+    def serves(self, _path: str) -> bool:
+        return True
+
+    def file_requests(self) -> ClusterFiles:
+        return ClusterFiles(self, self)
 
     def execute(self, request: Any, *, done: Any, refused: Any) -> None:
         if request.action == "put":
@@ -56,17 +62,8 @@ class Store(ClusterSource):
 
 def served(folder: Path, scenario: Scenario) -> None:
     async def main() -> None:
-        store, tasks = Store(folder), set()
-
-        def launch(_name: str, work: Any) -> None:
-            tasks.add(asyncio.ensure_future(work))
-
-        files = ClusterFiles(store, store)
-        socket = folder / "control"
-        server = HttpServer(
-            FakeSource(), host="127.0.0.1", port=0, control=socket,
-            others=lambda *asked: files.answer(*asked) if asked[1].startswith("/v1/cluster/files/") else None,
-        )  # fmt: skip
+        store, socket = Store(folder), folder / "control"
+        server = http_server(FakeSource(), routes(ports_with(store)), control=socket)
         await server.start()
         reader, writer = await asyncio.open_unix_connection(str(socket), limit=1 << 16)
         try:

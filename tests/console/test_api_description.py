@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.api.management.rights import RIGHTS
+from tests.api.roles import RIGHTS
 from tests.console.asking import ask
 from tests.console.console_process import Console
 from tests.console.documents_site import start_with_documents

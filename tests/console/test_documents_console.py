@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from gateway.api.management.rights import FOR_READERS
 from gateway.api.users.store import UserStore
 from gateway.core.document import DOCUMENT_BYTES_MAX
+from tests.api.roles import FOR_READERS
 from tests.console.api_client import ApiClient
 from tests.console.asking import ask
 from tests.console.console_process import Console

@@ -8,9 +8,9 @@ from pathlib import Path
 
 from starlette.routing import Route
 
-from gateway.api.management.rights import RIGHTS
 from gateway.api.management.wire import Ask
 from gateway.console.app import ConsoleApp
+from tests.api.roles import RIGHTS
 from tests.console.console_in_memory import Answer, Gateway, Said, ask, console
 from tests.virtual_time import run
 

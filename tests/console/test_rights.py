@@ -7,12 +7,11 @@ import re
 
 import pytest
 
-from gateway.api.management.rights import RIGHTS
 from gateway.api.management.router import Router
 from gateway.api.request import Answer, Caller, Request
 from gateway.api.route import Route
-from gateway.core.errors import InvariantError
 from gateway.core.role import Role
+from tests.api.roles import FOR_DISPLAYS, RIGHTS
 from tests.console.asking import ask, log_in
 from tests.console.console_process import PASSWORD, PEOPLE, Console
 
@@ -61,8 +60,15 @@ def test_a_display_only_looks_also_where_a_viewer_may_set_a_tag(
 def test_no_route_lets_a_display_change_anything() -> None:
     """Whatever its role, and also one that is new."""
     router = Router(
-        Route(method=method, path=path, handle=_handle, summary="Any.")
-        for method, path in map(str.split, RIGHTS)
+        Route(
+            method=line.split()[0],
+            path=line.split()[1],
+            role=role,
+            handle=_handle,
+            summary="Any.",
+            for_displays=line in FOR_DISPLAYS,
+        )
+        for line, role in RIGHTS.items()
     )
     display = Caller(name="wall", role=Role.ADMINISTRATOR, kind="display")
 
@@ -82,9 +88,3 @@ def test_no_route_lets_a_display_change_anything() -> None:
 
 async def _handle(_request: Request) -> Answer:
     return Answer(204, b"")
-
-
-def test_a_route_without_a_line_in_the_table_does_not_start() -> None:
-    new = Route(method="GET", path="/something/new", handle=_handle, summary="New.")
-    with pytest.raises(InvariantError, match="has no line for GET /something/new"):
-        Router([new])

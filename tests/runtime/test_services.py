@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Self
 
@@ -11,7 +11,6 @@ import msgspec
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.api.answers import Handler, Response
 from gateway.config.load import load
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import GatewayError
@@ -19,7 +18,7 @@ from gateway.core.service import Service, ServiceHealth
 from gateway.pipeline.flow.service import FlowService
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import runtime
-from gateway.runtime.services import ServiceKind
+from gateway.runtime.attached_service import ServiceKind
 from tests.aio.memory import until
 
 SITE = """
@@ -69,9 +68,6 @@ class Echo(Service[str]):
     def levels(self) -> tuple[Level, ...]:
         return (THINGS.at(1, 2),)
 
-    def handlers(self) -> Mapping[str, Handler]:
-        return {"/v1/echo": lambda method, path, query, who: Response(200, path.encode())}
-
 
 class Site:
     """A gateway whose only further service is the one under test."""
@@ -82,7 +78,8 @@ class Site:
         self.config = directory / "gateway.yaml"
         self.name("one")
         kind = ServiceKind(name="echo", section=self._section, make=self._make)
-        monkeypatch.setattr(runtime, "SERVICES", (*runtime.SERVICES, kind))
+        shipped = runtime.service_kinds()
+        monkeypatch.setattr(runtime, "service_kinds", lambda: (*shipped, kind))
 
     def name(self, name: str, *, site: str = "s") -> None:
         self.config.write_text(SITE % (name, site))
@@ -122,9 +119,7 @@ def test_a_service_is_started_reloaded_shown_and_stopped(site: Site) -> None:
             assert site.echo.log == ["start one"]
             assert gateway.status.status().services == {"echo": {"log": 1}}
             assert "gateway_echo_things" in {family.name for family in gateway.status.families()}
-            answered = gateway.services.answer(b"GET", "/v1/echo/a", "", "")
-            assert isinstance(answered, Response)
-            assert answered.body == b"/v1/echo/a"
+            assert list(gateway.services.find(Echo)) == [site.echo]
             site.echo.said = ServiceHealth(reasons=("is tired",), warnings=("yawns",))
             health = gateway.status.health()
             assert (health.ok, health.reasons, health.warnings) == (
@@ -140,8 +135,7 @@ def test_a_service_is_started_reloaded_shown_and_stopped(site: Site) -> None:
             await site.reload("without")
             assert site.echo.log[2:] == ["stop"]
             assert not gateway.status.status().services
-            answered = gateway.services.answer(b"GET", "/v1/echo/a", "", "")
-            assert answered is None
+            assert not gateway.services.find(Echo)
             await site.reload("three")
             assert site.echo.log[3:] == ["start three"]
             assert site.made == 2
@@ -208,7 +202,8 @@ def test_one_that_cannot_be_made_leaves_the_others(site: Site, monkeypatch: pyte
         raise ModuleNotFoundError("No module named 'echo'")
 
     kind = ServiceKind(name="broken", section=site._section, make=make)
-    monkeypatch.setattr(runtime, "SERVICES", (kind, *runtime.SERVICES))
+    others = runtime.service_kinds()
+    monkeypatch.setattr(runtime, "service_kinds", lambda: (kind, *others))
 
     async def main() -> None:
         async with site:
@@ -236,7 +231,7 @@ def test_the_gateway_works_while_a_service_takes_its_time(site: Site) -> None:
 def test_one_that_does_not_end_holds_up_nobody(
     site: Site, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("gateway.runtime.services.STOP_S", 0.05)
+    monkeypatch.setattr("gateway.runtime.attached_service.STOP_S", 0.05)
 
     async def main() -> None:
         async with site:
@@ -293,7 +288,8 @@ def test_one_that_is_told_of_values_starts_together_with_the_hub(
         return flow
 
     kind = ServiceKind(name="flow", section=site._section, make=make)
-    monkeypatch.setattr(runtime, "SERVICES", (kind, *runtime.SERVICES))
+    others = runtime.service_kinds()
+    monkeypatch.setattr(runtime, "service_kinds", lambda: (kind, *others))
 
     async def main() -> None:
         async with site:

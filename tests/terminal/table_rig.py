@@ -10,10 +10,10 @@ from collections.abc import Iterator
 
 from rich.console import Console
 
-from gateway.api.http import HttpServer
 from gateway.pipeline.views.source import Points, PointView, Status
 from gateway.terminal.table import TableView
 from tests.api.fake_source import FakeSource, plant_points, plant_status
+from tests.api.v1_rig import http_server
 from tests.patience import patience
 
 
@@ -53,7 +53,7 @@ def served(source: FakeSource) -> Iterator[str]:
     found: dict[str, object] = {}
 
     async def main() -> None:
-        server = HttpServer(source, host="127.0.0.1", port=0)
+        server = http_server(source)
         await server.start()
         found["url"], found["loop"] = "http://{}:{}".format(*server.address), asyncio.get_running_loop()
         ready.set()

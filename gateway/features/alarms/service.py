@@ -50,7 +50,7 @@ FAULTS: Final = Bound(
 
 
 class AlarmService(FlowService[AlarmPlan]):
-    """Implements `Alarms`, `ReportedAlarms` and `Answering`."""
+    """Implements `Alarms`, `ReportedAlarms` and `AlarmSource`."""
 
     def __init__(
         self,

@@ -102,9 +102,7 @@ class Rig:
         log = AccessLog(self.audit, clock=SystemClock(), worker=Worker("audit"))
         self.gateway = StandIn(self.home, self.state, clock)
         ports = self.gateway.configuration_ports(self.try_out)
-        whole = configuration_resource(
-            ports, lambda: self.files, state=self.state, clock=clock, worker=worker, log=log
-        )
+        whole = configuration_resource(ports, lambda: self.files, worker=worker, log=log)
         secrets = SecretsResource(
             self.home, self.state, worker=worker, take_over=whole.change_secret, environ=self.environ
         )

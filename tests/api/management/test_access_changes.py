@@ -103,8 +103,6 @@ def test_an_engineer_cannot_undo_a_revocation(rig: Rig) -> None:
         resource = configuration_resource(
             gateway.configuration_ports(rig.try_out),
             lambda: rig.files,
-            state=rig.state,
-            clock=clock,
             worker=Worker("test"),
             log=AccessLog(rig.audit, clock=SystemClock(), worker=Worker("audit")),
         )

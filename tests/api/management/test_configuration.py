@@ -20,13 +20,13 @@ from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.configuration_files import ConfigurationFiles
 from gateway.api.management.configuration_setup import configuration_resource
-from gateway.api.management.rights import RIGHTS
 from gateway.api.management.router import Router
 from gateway.api.request import Caller, Request
 from gateway.api.users.store import Role
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.flow.access_audit import AccessAudit
 from gateway.pipeline.plan.trial import TrialResult, try_out
+from tests.api.roles import RIGHTS
 from tests.change.stand_in import StandIn
 
 ROOT = Path(__file__).parents[3]
@@ -47,9 +47,7 @@ class Rig:
         ports = self.gateway.configuration_ports(self.try_out)
         log = AccessLog(AccessAudit(RealFileSystem(), self.state / "audit"), clock=clock, worker=worker)
         files = ConfigurationFiles(ports.filesystem, self.home, self.state)
-        made = configuration_resource(
-            ports, lambda: files, state=self.state, clock=clock, worker=worker, log=log
-        )
+        made = configuration_resource(ports, lambda: files, worker=worker, log=log)
         self.router = Router(made.routes())
 
     async def try_out(self, files: Mapping[str, bytes | None]) -> TrialResult:

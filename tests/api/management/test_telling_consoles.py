@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 from gateway.api.management.service import ManagementService
 from gateway.api.management.wire import AlarmTally, Changes, ConsoleState
 from tests.aio.memory import LoopClock
+from tests.api.v1_rig import ports_with
 from tests.virtual_time import run
-
-PARTS = (
-    "socket", "routes", "commands", "hub", "state", "filesystem", "configuration", "operation", "system",
-    "notifying", "documents",
-)  # fmt: skip
 
 
 class Console:
@@ -35,10 +32,7 @@ def test_a_certificate_that_ends_soon_and_a_full_audit_are_warnings() -> None:
 
     async def main() -> None:
         clock: Any = LoopClock()
-        service = ManagementService(
-            **dict.fromkeys(PARTS),  # type: ignore[arg-type]  # nothing of them is asked
-            clock=clock, launch=lambda *_: None, alarms=lambda: None,
-        )  # fmt: skip
+        service = ManagementService(ports_with(clock=clock, state=Path()))
         day_ms, now_ms = 86_400_000, clock.wall_ns() // 1_000_000
         channel: Any = Console()
         for days, warnings in ((15, ()), (13.5, ("ends in 13 days",)), (-1, ("has ended",)), (0, ())):
@@ -47,7 +41,8 @@ def test_a_certificate_that_ends_soon_and_a_full_audit_are_warnings() -> None:
             expected = tuple(f"the certificate of https://gw1:8443 {one}" for one in warnings)
             assert service.health().warnings == expected
         log = SimpleNamespace(fault="audit/access.jsonl: no space left")
-        service._resources = SimpleNamespace(access=SimpleNamespace(log=log))  # type: ignore[assignment]  # as above
+        router = SimpleNamespace(table=SimpleNamespace(faults=[]))
+        service._resources = SimpleNamespace(access=SimpleNamespace(log=log), router=router)  # type: ignore[assignment]  # only what is used
         [warning] = service.health().warnings
         assert warning.endswith("cannot be written down: audit/access.jsonl: no space left")
 
@@ -63,12 +58,8 @@ def test_it_is_worked_out_once_for_all_and_not_at_all_while_nobody_looks() -> No
             worked_out.append(Changes(0, len(worked_out), is_synchronised=True, groups=[]))
             return worked_out[-1]
 
-        service = ManagementService(
-            **dict.fromkeys(PARTS),  # type: ignore[arg-type]  # nothing of them is asked
-            clock=LoopClock(),  # type: ignore[arg-type]  # as above
-            launch=lambda _name, work: tasks.append(asyncio.ensure_future(work)),
-            alarms=lambda: None,
-        )
+        supervisor = SimpleNamespace(launch=lambda _name, work: tasks.append(asyncio.ensure_future(work)))
+        service = ManagementService(ports_with(clock=LoopClock(), state=Path(), supervisor=supervisor))
         service._live = SimpleNamespace(catalogue=0, changes=changes)  # type: ignore[assignment]  # as above
         first, second = Console(), Console()
         await asyncio.sleep(10)

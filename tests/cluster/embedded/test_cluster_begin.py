@@ -8,14 +8,14 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.supervisor import Supervisor
-from gateway.api.answers import Pending, Response
-from gateway.cluster.api import ClusterRequest, Interest, answer_cluster, interest_of, request_of
+from gateway.cluster.api import ClusterRequest, Interest, interest_of, request_of, routes
 from gateway.cluster.embedded.begin import begin
 from gateway.cluster.embedded.service import EmbeddedMember
 from gateway.cluster.plan import cluster_lines
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.views.source import ClusterView
+from tests.api.v1_rig import ask, ports_with, router_of
 from tests.cluster.embedded.cluster_site import section_of, site
 from tests.virtual_time import run
 
@@ -102,32 +102,32 @@ def test_a_spoiled_snapshot_begins_nothing(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("method", "path", "query", "expected"),
     [
-        (b"GET", "/v1/cluster/keys/a%2Fb", "", ClusterRequest(action="get", key="a/b")),
-        (b"GET", "/v1/cluster/keys", "prefix=", ClusterRequest(action="list")),
-        (b"GET", "/v1/cluster/keys", "prefix=a%2F", ClusterRequest(action="list", key="a/")),
-        (b"PUT", "/v1/cluster/keys/a", "value=1%202", ClusterRequest(action="put", key="a", value="1 2")),
-        (b"DELETE", "/v1/cluster/keys/a", "", ClusterRequest(action="delete", key="a")),
-        (b"PUT", "/v1/cluster", "do=transfer&member=2", ClusterRequest(action="transfer", member=2)),
-        (b"PUT", "/v1/cluster", "do=snapshot", ClusterRequest(action="snapshot")),
+        ("GET", "/v1/cluster/keys/a%2Fb", "", ClusterRequest(action="get", key="a/b")),
+        ("GET", "/v1/cluster/keys", "prefix=", ClusterRequest(action="list")),
+        ("GET", "/v1/cluster/keys", "prefix=a%2F", ClusterRequest(action="list", key="a/")),
+        ("PUT", "/v1/cluster/keys/a", "value=1%202", ClusterRequest(action="put", key="a", value="1 2")),
+        ("DELETE", "/v1/cluster/keys/a", "", ClusterRequest(action="delete", key="a")),
+        ("PUT", "/v1/cluster", "do=transfer&member=2", ClusterRequest(action="transfer", member=2)),
+        ("PUT", "/v1/cluster", "do=snapshot", ClusterRequest(action="snapshot")),
     ],
 )
-def test_requests_are_understood(method: bytes, path: str, query: str, expected: ClusterRequest) -> None:
+def test_requests_are_understood(method: str, path: str, query: str, expected: ClusterRequest) -> None:
     assert request_of(method, path, query) == expected
 
 
 @pytest.mark.parametrize(
     ("method", "path", "query", "found"),
     [
-        (b"PUT", "/v1/cluster/keys/", "value=1", "found no key"),
-        (b"GET", "/v1/cluster/keys", "", "expected GET with prefix=…"),
-        (b"PUT", "/v1/cluster/keys/a", "", "found no value"),
-        (b"POST", "/v1/cluster/keys/a", "", "found POST, expected GET, PUT or DELETE"),
-        (b"PUT", "/v1/cluster", "do=explode", "found 'explode'"),
-        (b"PUT", "/v1/cluster", "do=transfer", "member: found '0'"),
-        (b"PUT", "/v1/cluster", "do=remove&member=-1", "member: found '-1'"),
+        ("PUT", "/v1/cluster/keys/", "value=1", "found no key"),
+        ("GET", "/v1/cluster/keys", "", "expected GET with prefix=…"),
+        ("PUT", "/v1/cluster/keys/a", "", "found no value"),
+        ("POST", "/v1/cluster/keys/a", "", "found POST, expected GET, PUT or DELETE"),
+        ("PUT", "/v1/cluster", "do=explode", "found 'explode'"),
+        ("PUT", "/v1/cluster", "do=transfer", "member: found '0'"),
+        ("PUT", "/v1/cluster", "do=remove&member=-1", "member: found '-1'"),
     ],
 )
-def test_other_wishes_are_refused(method: bytes, path: str, query: str, found: str) -> None:
+def test_other_wishes_are_refused(method: str, path: str, query: str, found: str) -> None:
     with pytest.raises(ValueError, match=found):
         request_of(method, path, query)
 
@@ -135,20 +135,29 @@ def test_other_wishes_are_refused(method: bytes, path: str, query: str, found: s
 @pytest.mark.parametrize(
     ("method", "query", "found"),
     [
-        (b"GET", "", "expected GET with key=… or prefix=…"),
-        (b"GET", "key=", "expected GET with key=…"),
-        (b"GET", "key=a&prefix=b", "expected GET with key=…"),
-        (b"PUT", "key=a", "expected GET"),
-        (b"GET", "key=a&after=-1", "after: found '-1', expected a revision"),
+        ("GET", "", "expected GET with key=… or prefix=…"),
+        ("GET", "key=", "expected GET with key=…"),
+        ("GET", "key=a&prefix=b", "expected GET with key=…"),
+        ("PUT", "key=a", "expected GET"),
+        ("GET", "key=a&after=-1", "after: found '-1', expected a revision"),
     ],
 )
-def test_who_does_not_say_what_to_watch_is_told_how(method: bytes, query: str, found: str) -> None:
+def test_who_does_not_say_what_to_watch_is_told_how(method: str, query: str, found: str) -> None:
     with pytest.raises(ValueError, match=found):
         interest_of(method, query)
 
 
 class Shut:
     """A source that nobody may ask."""
+
+    def serves(self, _path: str) -> bool:
+        return True
+
+    def large_values(self) -> None:
+        return None
+
+    def file_requests(self) -> Shut:
+        return self
 
     def view(self) -> ClusterView:
         return ClusterView(name="plant", member=1, state="follower")
@@ -161,15 +170,13 @@ class Shut:
 
 
 def test_the_store_is_not_on_the_network() -> None:
-    """`who` is empty for whoever comes over HTTP."""
-    seen = answer_cluster(Shut(), b"GET", "/v1/cluster", "", "")
-    assert isinstance(seen, Response)
-    assert seen.code == 200
+    router = router_of(routes(ports_with(Shut())))
+    assert ask(router, "GET", "/v1/cluster").code == 200
     for method, path in (
-        (b"GET", "/v1/cluster/keys/a"),
-        (b"GET", "/v1/cluster/changes"),
-        (b"PUT", "/v1/cluster"),
+        ("GET", "/v1/cluster/keys/a"),
+        ("GET", "/v1/cluster/changes"),
+        ("PUT", "/v1/cluster"),
+        ("GET", "/v1/cluster/files/a"),
+        ("PUT", "/v1/cluster/files/a"),
     ):
-        refused = answer_cluster(Shut(), method, path, "do=snapshot&key=a", "")
-        assert not isinstance(refused, Pending)
-        assert refused.code == 403
+        assert ask(router, method, f"{path}?do=snapshot&key=a").code == 403

@@ -10,12 +10,15 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from gateway.api.answers import Pending, Response
 from gateway.core.alarms import AlarmPriority, Fault
 from gateway.core.point import Priority
 from gateway.core.quality import BAD, COMM_LOST
-from gateway.features.alarms.api import AlarmList, AlarmsDone
+from gateway.features.alarms.api import routes
+from gateway.features.alarms.config import alarms_of
 from gateway.features.alarms.events import AlarmMessages
+from gateway.features.alarms.payloads import AlarmList, AlarmsDone
+from gateway.features.alarms.plan import AlarmPlan
+from tests.api.v1_rig import ports_with, router_of, send
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.features.alarms.alarm_rig import PUBLISH, SITE, STATE, Room, compiled
 from tests.virtual_time import run
@@ -44,7 +47,7 @@ def test_what_a_configuration_says_is_raised_listed_and_sent(tmp_path: Path) -> 
         assert not room.listed()["tank:silent"].is_active
         assert [one["name"] for one in (await room.sent())][: len(heard)] == heard
         assert {lane for lane, _, _ in room.rig.paper.records} == {Priority.ALARM}
-        [rule] = site.site.alarm_rules
+        [rule] = alarms_of(site.site).rules
         say = AlarmMessages(rule, {"gateway": "gw", "site": "north"}).messages
         topics = [
             topic for _, _, batch in room.rig.paper.records for topic, _ in say(batch, historical=False)
@@ -152,8 +155,10 @@ def test_changes_wait_while_the_journal_takes_nothing(tmp_path: Path) -> None:
 
 def test_faults_that_devices_report_are_alarms_for_as_long_as_they_report_them(tmp_path: Path) -> None:
     site = compiled(tmp_path)
-    assert site.alarms is not None
-    site.alarms = msgspec.structs.replace(site.alarms, fault_devices=frozenset({"engine"}))
+    assert site.plan(AlarmPlan) is not None
+    site.plans = {
+        "alarms": msgspec.structs.replace(site.plan(AlarmPlan), fault_devices=frozenset({"engine"}))
+    }
     hot = Fault(code="spn 110 fmi 0", text="Coolant too hot", priority=AlarmPriority.URGENT)
     low = Fault(code="spn 100 fmi 1", text="Oil pressure low")
 
@@ -222,14 +227,10 @@ def test_people_ask_over_the_socket_for_one_or_many(tmp_path: Path) -> None:
         room.scan(level=95, door=True, mode=2)
 
         async def ask(method: bytes, query: str = "", who: str = "anna") -> tuple[int, bytes]:
-            [answer] = room.service.handlers().values()
-            found = answer(method, "/v1/alarms", query, who)
-            if isinstance(found, Pending):
-                answers: list[Response] = []
-                found.then(answers.append)
-                await room.settle()
-                [found] = answers
-            return found.code, found.body
+            router = router_of(routes(ports_with(room.service)))
+            response = send(router, method.decode(), f"/v1/alarms?{query}", who=who)
+            await room.settle()
+            return (await response).code, (await response).body
 
         code, body = await ask(b"GET", who="")
         assert (code, len(msgspec.json.decode(body, type=AlarmList).alarms)) == (200, 3)
@@ -268,7 +269,10 @@ def test_a_site_without_alarms_has_no_engine(tmp_path: Path) -> None:
     text = "\n".join(
         line.split(", alarm:")[0] + "}" if ", alarm:" in line else line for line in SITE.splitlines()
     )
-    assert compiled(tmp_path, text.replace("    alarm: {silent: 30s, priority: urgent}\n", "")).alarms is None
+    assert (
+        compiled(tmp_path, text.replace("    alarm: {silent: 30s, priority: urgent}\n", "")).plan(AlarmPlan)
+        is None
+    )
 
 
 def test_a_damaged_file_is_told_and_the_list_begins_anew(tmp_path: Path) -> None:
@@ -365,7 +369,7 @@ devices:
 def test_each_text_says_what_it_is_about(tmp_path: Path) -> None:
     """A pager shows nothing else."""
     text = (SITE + PUBLISH).replace(", description: Feed tank", "").replace("text: Door open, ", "")
-    plan = compiled(tmp_path, text).alarms
+    plan = compiled(tmp_path, text).plan(AlarmPlan)
     assert plan is not None
     texts = {spec.name: spec.text for spec in plan.specs()}
     assert texts["tank/level:high"] == "tank/level above 90 %"

@@ -17,7 +17,6 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from gateway.api.http import HttpServer
 from gateway.core.metrics import Family
 from gateway.features.demo.mqtt_client import MqttClient
 from gateway.pipeline.views.source import (
@@ -31,6 +30,7 @@ from gateway.pipeline.views.source import (
     Status,
     UplinkStatus,
 )
+from tests.api.v1_rig import http_server
 
 ROOT = "plant/hall/"
 
@@ -116,7 +116,7 @@ class StandIn:
 
 async def main() -> None:
     standin = StandIn(Path(sys.argv[1]), sys.argv[2] if len(sys.argv) > 2 else "")
-    server = HttpServer(standin, host="127.0.0.1", port=standin.http)
+    server = http_server(standin, port=standin.http)
     await server.start()
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 
-from gateway.api.answers import Pending, Response
 from gateway.features.documents.api import (
     PATH,
     ContentRequest,
@@ -15,9 +14,10 @@ from gateway.features.documents.api import (
     DocumentRequest,
     DocumentsDone,
     DocumentsView,
-    answer_documents,
+    routes,
 )
 from gateway.features.documents.search import DocumentQuery
+from tests.api import v1_rig
 
 NOW_NS = 1_700_000_000 * 10**9
 
@@ -47,15 +47,10 @@ class Source:
 
 
 def ask(source: Source, method: str, path: str, query: str = "", who: str = "joe") -> tuple[int, dict]:
-    answer = answer_documents(
-        source, lambda _, work: asyncio.run(work), NOW_NS, method.encode(), f"{PATH}{path}", query, who
-    )
-    got: list[Response] = []
-    if isinstance(answer, Pending):
-        answer.then(got.append)
-    else:
-        got.append(answer)
-    return got[0].code, msgspec.json.decode(got[0].body)
+    service, clock = SimpleNamespace(documents_source=lambda: source), SimpleNamespace(wall_ns=lambda: NOW_NS)
+    router = v1_rig.router_of(routes(v1_rig.ports_with(service, clock=clock)))
+    response = v1_rig.ask(router, method, f"{PATH}{path}?{query}", who=who)
+    return response.code, msgspec.json.decode(response.body)
 
 
 def test_everybody_sees_queues_and_only_who_has_the_socket_documents() -> None:

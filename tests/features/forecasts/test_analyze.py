@@ -13,10 +13,11 @@ from gateway.core.history import Bucket, Page
 from gateway.core.point import Point, ValueType
 from gateway.core.snapshot import Reading
 from gateway.features.forecasts import service as analyze
-from gateway.features.forecasts.api import SeriesQuestion, answer_analyze
+from gateway.features.forecasts.api import SeriesQuestion, routes
 from gateway.features.forecasts.config import AnalyzeSection
 from gateway.features.forecasts.service import Analysis
 from gateway.pipeline.flow.uplink import CommandMessage
+from tests.api.v1_rig import ports_with, router_of, send
 
 LEVEL = Point(device="tank", tag="level", type=ValueType.FLOAT, unit="%", low=0.0, high=100.0)
 MINUTE_NS = 60_000_000_000
@@ -142,21 +143,21 @@ def test_why_nobody_can_say(values, tag, ahead_s, why):
         Site(values).forecast(tag, ahead_s)
 
 
+def over_http(site, query="tag=tank/level&ahead=1h"):
+    return send(router_of(routes(ports_with(site.analysis))), "GET", f"/v1/analyze?{query}")
+
+
 def test_over_http_and_only_two_at_once():
     async def go():
         site = Site([50.0] * 50)
-        ask = "tag=tank/level&ahead=1h"
-        pending = [answer_analyze(site.analysis, b"GET", "", ask, "") for _ in range(2)]
+        pending = [over_http(site) for _ in range(2)]
         await asyncio.sleep(0)
-        found = []
-        answer_analyze(site.analysis, b"GET", "", ask, "").then(found.append)
-        assert (found[0].code, b"ask again" in found[0].body) == (503, True)
-        both = asyncio.get_running_loop().create_future()
-        pending[0].then(lambda response: pending[1].then(lambda other: both.set_result((response, other))))
+        third = over_http(site).result()
+        assert (third.code, b"ask again" in third.body) == (503, True)
         async with asyncio.timeout(analyze.LOCAL_S):
-            response, _ = await both
+            response, _ = await asyncio.gather(*pending)
         assert msgspec.json.decode(response.body)["value"] == 50.0
-        assert answer_analyze(site.analysis, b"GET", "", "tag=tank/level", "").code == 400
+        assert over_http(site, "tag=tank/level").result().code == 400
 
     asyncio.run(go())
 
@@ -165,13 +166,11 @@ def test_who_waits_for_an_analyst_far_away_is_told_that_the_gateway_stops():
     async def go():
         site = Site([50.0] * 50, uplink="cloud", topic="t", within="30s")
         await site.analysis.start(site.section)
-        pending = answer_analyze(site.analysis, b"GET", "", "tag=tank/level&ahead=1h", "")
+        pending = over_http(site)
         await site.was_asked.wait()
         await site.analysis.stop()
-        found = asyncio.get_running_loop().create_future()
-        pending.then(found.set_result)
         async with asyncio.timeout(analyze.LOCAL_S):
-            response = await found
+            response = await pending
         assert (response.code, b"the gateway stops" in response.body) == (503, True)
 
     asyncio.run(go())

@@ -8,13 +8,13 @@ from drivers.fhir.server.http_session import Response, ServerSession
 from gateway.aio.http.client_session import ClientSession
 from gateway.aio.http.server_session import BadRequest
 from gateway.aio.threads import Worker
-from gateway.api.http import Routes
 from gateway.api.http_connection import HttpConnection
 from gateway.config import time_parsing
 from gateway.core.admission import ConnectionTable
 from gateway.core.errors import RemoteProtocolError
 from gateway.fleet.server.http_messages import FleetSession
 from tests.api.fake_source import FakeSource
+from tests.api.v1_rig import status_router
 from tests.api.web_rig import _Wire
 from tests.parsers.entry import Entry, drive, joined, pieces, text
 
@@ -43,7 +43,7 @@ CHUNKED = b"POST /Patient HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\
 async def status_api(data: bytes) -> None:
     worker, wire = Worker("http"), _Wire()
     connection = HttpConnection(
-        Routes(FakeSource(), worker=worker), set(), worker, table=ConnectionTable(1), is_loopback=True
+        status_router(FakeSource(), worker), set(), worker, table=ConnectionTable(1), is_loopback=True
     )
     try:
         connection.connection_made(wire)

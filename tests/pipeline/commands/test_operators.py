@@ -15,8 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.aio.control_socket import SOCKET
-from gateway.api.http import HttpServer
-from gateway.api.operators import override_request_of
+from gateway.api.operators import intervention_routes, override_request_of
 from gateway.cli.operators import ask
 from gateway.core.errors import GatewayError
 from gateway.core.point import Layout, Point, ValueType
@@ -27,6 +26,7 @@ from gateway.pipeline.commands.interventions import FILE, InterventionFile
 from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.views.interventions import InterventionList, OverrideRequest
 from tests.api.fake_source import FakeSource
+from tests.api.v1_rig import http_server
 from tests.patience import patience
 from tests.pipeline.flow.hub_rig import Rig, S, stream
 
@@ -89,9 +89,7 @@ def served(
 
     async def main() -> None:
         setup = Setup(state)
-        server = HttpServer(
-            FakeSource(), host="127.0.0.1", port=0, operators=setup.setup, control=state / SOCKET
-        )
+        server = http_server(FakeSource(), intervention_routes(setup.setup), control=state / SOCKET)
         await server.start()
 
         async def tell(method: str, tag: str | None, **fields: str) -> list[str]:
@@ -160,7 +158,7 @@ def test_what_cannot_be_done_is_said_and_changes_nothing(
 def test_over_the_network_nobody_changes_anything(tmp_path: Path) -> None:
     async def main() -> None:
         setup = Setup(tmp_path)
-        server = HttpServer(FakeSource(), host="127.0.0.1", port=0, operators=setup.setup)
+        server = http_server(FakeSource(), intervention_routes(setup.setup))
         await server.start()
         answers = []
         for line in (
@@ -277,9 +275,9 @@ def test_where_it_is_not_known_what_is_inhibited_nothing_is_written(tmp_path: Pa
     asyncio.run(main())
 
 
-@given(st.sampled_from([b"PUT", b"DELETE"]), st.text(max_size=40), st.text(max_size=80))
-def test_any_request_is_a_wish_or_is_refused(method: bytes, path: str, query: str) -> None:
+@given(st.sampled_from(["PUT", "DELETE"]), st.text(max_size=40), st.text(max_size=80))
+def test_any_request_is_a_wish_or_is_refused(method: str, path: str, query: str) -> None:
     with contextlib.suppress(ValueError):
-        made = override_request_of(method, f"/v1/interventions/{path}", query, who="anna")
+        made = override_request_of(method, path, query, who="anna")
         assert made.tag.count("/") == 1
         assert "anna" in made.by

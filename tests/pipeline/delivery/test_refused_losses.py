@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from gateway.api.refused import refused_routes
 from gateway.core.clock import NS_PER_S
 from gateway.core.components import ComponentState
 from gateway.disk.filesystem import RealFileSystem
@@ -15,6 +16,7 @@ from gateway.pipeline.delivery.refused_changes import RefusedBuffer
 from gateway.pipeline.delivery.refused_stores import RefusedStores
 from gateway.runtime.uplink_health import assess, orphaned_components
 from gateway.uplink.mqtt.wire.terms import Version
+from tests.api.v1_rig import ports_with, router_of, send
 from tests.pipeline.delivery.refusal_rig import refuse_three
 from tests.uplink.mqtt.simulated import Clock
 from tests.uplink.mqtt.strict_broker import Strict, scan, site
@@ -93,9 +95,12 @@ def test_messages_of_a_removed_uplink_are_kept_reported_and_can_be_discarded(
         assert (component.id, component.state) == ("uplink/u", ComponentState.DEGRADED)
         assert "on disk: 3" in component.reason
         path = "/v1/uplinks/refused"
-        assert b'"uplink":"u"' in stores.answer(b"GET", path, "", "").body
-        assert b"is not configured" in stores.answer(b"PUT", path, "do=resend&uplink=u", "me").body
-        stores.answer(b"PUT", path, "do=discard&uplink=u", "me")
+        router = router_of(refused_routes(ports_with(SimpleNamespace(refused_requests=stores.requests))))
+        assert b'"uplink":"u"' in (await send(router, "GET", path)).body
+        assert (
+            b"is not configured" in (await send(router, "PUT", f"{path}?do=resend&uplink=u", who="me")).body
+        )
+        await send(router, "PUT", f"{path}?do=discard&uplink=u", who="me")
         await asyncio.gather(*tasks)
         assert not list(orphaned_components(stores.by_uplink))
         await stores.set_uplinks([])

@@ -6,11 +6,11 @@ import asyncio
 import contextlib
 from types import SimpleNamespace
 
-from gateway.api.answers import Pending
-from gateway.api.refused import PATH
+from gateway.api.refused import PATH, refused_routes
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.delivery.refused_stores import RefusedStores
 from gateway.runtime.uplink_health import orphaned_components
+from tests.api.v1_rig import ports_with, router_of, send
 from tests.pipeline.delivery.refusal_rig import refuse_three
 from tests.uplink.mqtt.simulated import Broker, Clock
 from tests.uplink.mqtt.strict_broker import site
@@ -29,13 +29,8 @@ async def renamed(state, **kinds):
         work()
 
     async def resend(query):
-        response = stores.answer(b"PUT", PATH, f"do=resend&uplink=old&{query}", "me")
-        if not isinstance(response, Pending):
-            return response.body.decode()
-        responses = []
-        response.answer = responses.append
-        await asyncio.gather(*tasks)
-        return responses[0].body.decode()
+        router = router_of(refused_routes(ports_with(SimpleNamespace(refused_requests=stores.requests))))
+        return (await send(router, "PUT", f"{PATH}?do=resend&uplink=old&{query}", who="me")).body.decode()
 
     stores = RefusedStores(
         clock=Clock(),

@@ -23,6 +23,7 @@ from gateway.core.samples import Gap, GapReason, Sample
 from gateway.pipeline.journal.buckets import Spans, Track
 from gateway.pipeline.views.history import HistoryAnswer, QuestionError, SpanRow, answer_of, question_of
 from tests.api.fake_source import FakeSource
+from tests.api.v1_rig import http_server
 from tests.patience import patience
 
 S = 1_000_000_000
@@ -214,7 +215,7 @@ class Oracle:
 def serve(scenario: Callable[[HttpServer, Oracle], Awaitable[None]]) -> None:
     async def main() -> None:
         oracle = Oracle()
-        server = HttpServer(FakeSource(), host="127.0.0.1", port=0, history=oracle)
+        server = http_server(FakeSource(), history=oracle)
         await server.start()
         try:
             async with asyncio.timeout(patience(20)):
@@ -263,7 +264,7 @@ def test_a_page_is_put_into_words_beside_the_loop_and_what_fails_there_is_said(
         assert threading.current_thread() is not threading.main_thread()
         raise RuntimeError("no words")
 
-    monkeypatch.setattr("gateway.api.routes.answer_of", fail)
+    monkeypatch.setattr("gateway.api.monitoring.answer_of", fail)
 
     async def scenario(server: HttpServer, oracle: Oracle) -> None:
         reader, writer = await asyncio.open_connection(*server.address)

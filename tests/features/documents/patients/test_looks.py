@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from types import SimpleNamespace
 
 from drivers.hl7.documents import KIND
-from gateway.api.answers import Pending, Response
+from gateway.api.request import Answer
 from gateway.config.patients import PatientsSection
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
-from gateway.features.documents.patients.api import PATH
+from gateway.features.documents.patients.api import PATH, routes
 from gateway.features.documents.patients.service import AssignedDevices
+from tests.api.v1_rig import ports_with, router_of, send
 from tests.pipeline.journal.support import ToldClock
 
 
-async def looks(folder: Path) -> list[Response]:
+async def looks(folder: Path) -> list[Answer]:
     """One with an audit that works, one where its disk has failed."""
     has_failed = False
 
@@ -30,19 +32,11 @@ async def looks(folder: Path) -> list[Response]:
     )  # fmt: skip
     await devices.use(PatientsSection.model_validate({"adt": "his", "beds": {"ICU^3": "monitor-3"}}))
     confirm = "do=confirm&device=monitor-3&number=4711&by=anna"
-    answers: list[Response] = []
-    for method, query in ((b"PUT", confirm), (b"GET", ""), (b"GET", "")):
+    answers: list[Answer] = []
+    router = router_of(routes(ports_with(SimpleNamespace(patient_source=lambda: devices), clock=ToldClock())))
+    for method, query in (("PUT", confirm), ("GET", ""), ("GET", "")):
         has_failed = len(answers) == 2
-        pending = devices.handlers()[PATH](method, PATH, query, "root")
-        assert isinstance(pending, Pending)
-        answered = asyncio.Event()
-
-        def take(response: Response, answered=answered) -> None:
-            answers.append(response)
-            answered.set()
-
-        pending.then(take)
-        await answered.wait()
+        answers.append(await send(router, method, f"{PATH}?{query}", who="root"))
     devices.close()
     return answers
 

@@ -1,0 +1,118 @@
+"""Routes are served only where they are declared, and those of features are loaded on first use."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Any
+
+import pytest
+
+from gateway.api.request import Answer, Caller, Listener, Request, answer
+from gateway.api.route import Route
+from gateway.api.route_table import FeatureRoutes
+from gateway.api.v1_router import Pending
+from gateway.core.role import Role
+from tests.api.v1_rig import ask, router_of
+
+
+def route(path: str = "/hello", **fields: Any) -> Route:
+    defaults = {"method": "GET", "role": Role.VIEWER, "served": Listener.V1, "summary": "Hello."}
+    return Route(**{**defaults, "path": path, "handle": lambda request: answer(request.variables), **fields})
+
+
+def test_a_route_needs_a_role_that_its_listeners_can_check() -> None:
+    with pytest.raises(TypeError, match="Missing required argument 'role'"):
+        Route(method="GET", path="/new", handle=route().handle, summary="New.")  # type: ignore[call-arg]
+    with pytest.raises(TypeError, match="found the role 'viewer', expected a Role"):
+        route(role="viewer")
+    with pytest.raises(TypeError, match="GET /hello needs more than a viewer"):
+        route(role=Role.OPERATOR)
+
+
+@pytest.mark.parametrize("path", ["/hello", "/hello/{name}"])
+@pytest.mark.parametrize("listener", list(Listener.V1))
+@pytest.mark.parametrize("served", [*Listener])
+def test_a_route_is_served_only_on_its_listeners(path: str, served: Listener, listener: Listener) -> None:
+    router = router_of([route(path, served=served)])
+    response = ask(router, "GET", "/v1" + path.format(name="a"), listener=listener)
+    assert (response.code == 200) is (listener is served)
+
+
+def test_other_methods_and_listeners_get_a_reason() -> None:
+    router = router_of([route("/a/{name}", method="PUT", served=Listener.SOCKET)])
+    assert ask(router, "PUT", "/v1/a/x%2Fy", who="anna").body == b'{"name":"x/y"}'
+    assert b"on the socket `control`" in ask(router, "PUT", "/v1/a/x").body
+    response = ask(router, "GET", "/v1/a/x", who="anna")
+    assert (response.code, response.headers) == (405, (("Allow", "PUT"),))
+
+
+def test_a_feature_is_loaded_once_by_the_first_request_for_its_prefix() -> None:
+    built = []
+
+    def build() -> list[Route]:
+        built.append(True)
+        return [route(), route("/bye")]
+
+    router = router_of([route("/own")], [FeatureRoutes("hello", ("/v1/hello", "/v1/bye"), build)])
+    assert [ask(router, "GET", path).code for path in ("/v1/own", "/v1/hellothere")] == [200, 404]
+    assert not built
+    assert [ask(router, "GET", path).code for path in ("/v1/hello", "/v1/bye")] == [200, 200]
+    assert built == [True]
+
+
+@pytest.mark.parametrize(
+    ("routes", "fault"),
+    [
+        ([route(), route("/own")], "found a route at /v1/own, expected /v1/hello"),
+        ([route(served=Listener.V1 | Listener.API)], "found a route at /api/v1/hello, expected /v1/hello"),
+        ([route("/hello/{a}"), route("/hello/{b}")], "GET /hello/{b} is declared twice"),
+    ],
+)
+def test_bad_declarations_are_reported_with_the_feature(routes: list[Route], fault: str) -> None:
+    router = router_of([route("/own")], [FeatureRoutes("hello", ("/v1/hello",), lambda: routes)])
+    response = ask(router, "GET", "/v1/hello")
+    assert response.code == 500
+    assert json.loads(response.body)["error"].startswith("feature hello cannot serve /v1/hello")
+    assert router.table.faults == [f"the routes of feature hello cannot be loaded: ValueError: {fault}"]
+    assert ask(router, "GET", "/v1/own").code == 200
+
+
+def test_a_malformed_prefix_is_reported() -> None:
+    [fault] = router_of([], [FeatureRoutes("hello", ("/hello",), list)]).table.faults
+    assert "feature hello" in fault
+    assert "found the prefix '/hello'" in fault
+
+
+def test_a_handler_that_raises_is_logged_with_its_feature(caplog: pytest.LogCaptureFixture) -> None:
+    async def fail(_request: Request) -> Answer:
+        raise KeyError("secret")
+
+    router = router_of([], [FeatureRoutes("hello", ("/v1/hello",), lambda: [route(handle=fail)])])
+    response = ask(router, "GET", "/v1/hello")
+    assert (response.code, b"secret" in response.body) == (500, False)
+    assert [vars(record)["feature"] for record in caplog.records] == ["hello"]
+
+
+def test_a_client_that_leaves_cancels_a_future_but_not_a_change() -> None:
+    async def main() -> None:
+        future, changed = asyncio.get_running_loop().create_future(), asyncio.Event()
+
+        async def change(_request: Request) -> Answer:
+            await asyncio.sleep(0)
+            changed.set()
+            return answer({})
+
+        router = router_of([route("/read", handle=lambda _: future), route("/change", handle=change)])
+        for path in ("/v1/read", "/v1/change"):
+            pending = router.answer(
+                Request(caller=Caller(), method="GET", path=path, listener=Listener.SOCKET)
+            )
+            assert isinstance(pending, Pending)
+            pending.give_up()
+        assert future.cancelled()
+        for _ in range(5):
+            await asyncio.sleep(0)
+        assert changed.is_set()
+
+    asyncio.run(main())
