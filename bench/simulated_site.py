@@ -47,7 +47,7 @@ async def simulate(folder: Path) -> None:
     if (documents := site.section(DocumentsSpec)) is not None:  # folders and uplinks have no peer
         sources = {name: end for name, end in documents.sources.items() if end.driver != "uplink"}
         destinations = {name: end for name, end in documents.destinations.items() if end.driver != "folder"}
-        site = replace(site, documents=replace(documents, sources=sources, destinations=destinations))
+        site = site.with_spec("documents", replace(documents, sources=sources, destinations=destinations))
     simulated = SimulatedSite(
         site=site,
         clock=TrustedClock(SystemClock()),

@@ -7,7 +7,6 @@ from collections.abc import Iterable
 import msgspec
 
 from gateway.config.features import HOST_LISTED, HOST_NAMED, HOST_SINGLE, InstalledFeature, features
-from gateway.config.kinds import DriverEnds
 from gateway.config.model import Model
 from gateway.config.packages import PluginFault, loaded
 from gateway.core.feature import Section
@@ -73,16 +72,6 @@ def section_models() -> tuple[list[tuple[DeclaredSection, type[Model]]], dict[st
         except PluginFault as error:
             unusable[key] = str(error)
     return models, unusable
-
-
-def driver_ends(model: type[Model]) -> dict[str, DriverEnds]:
-    """Return the fields of a section whose entries have the models of drivers, by key."""
-    return {
-        field.alias or name: mark
-        for name, field in model.model_fields.items()
-        for mark in field.metadata
-        if isinstance(mark, DriverEnds)
-    }
 
 
 def in_order(keys: Iterable[str]) -> list[str]:

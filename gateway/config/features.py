@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.config.packages import PluginFault, loaded, loaded_plugin, package_name
-from gateway.core.feature import CONTRACT, Feature
+from gateway.core.feature import CONTRACT, Feature, Section
 from gateway.shipped_features import SHIPPED_FEATURES
 
 ENTRY_POINTS: Final = "edge_gateway.features"
@@ -53,18 +53,11 @@ def features() -> Features:
     for name, package, load in _sources():
         try:
             feature = load()
+            _check_sections(name, feature, keys)
         except PluginFault as error:
             unusable[name] = str(error)
-            continue
-        if bare := next(
-            (key for key, item in feature.sections.items() if item.list_of and not item.read), None
-        ):
-            unusable[name] = f"feature {name} has the list '{bare}' without `read`"
-            continue
-        taken = {key: owner for owner, sections in keys.items() if owner != name for key in sections}
-        taken |= dict.fromkeys(HOST_SECTIONS, "the gateway")
-        if clash := next((key for key in feature.sections if key in taken), None):
-            unusable[name] = f"feature {name} has the section '{clash}', which belongs to {taken[clash]}"
+            if _owner_of(name, keys) is None:  # its sections are unknown, but most have the feature's name
+                keys.setdefault(name, (name,))
             continue
         keys.setdefault(name, tuple(feature.sections))
         candidates[name] = InstalledFeature(name, package, feature)
@@ -74,6 +67,24 @@ def features() -> Features:
             unusable[name] = f"feature {name} needs {_first_missing(candidate, candidates, usable, unusable)}"
     sections = {key: reason for name, reason in unusable.items() for key in keys.get(name, ())}
     return Features(tuple(usable.values()), unusable, sections)
+
+
+def _check_sections(name: str, feature: Feature, keys: Mapping[str, tuple[str, ...]]) -> None:
+    """Raise `PluginFault` if a section is declared wrongly. `keys`: the sections of each feature so far."""
+    for key, section in feature.sections.items():
+        if (owner := _owner_of(key, keys)) not in {None, name}:
+            raise PluginFault(f"feature {name} has the section '{key}', which belongs to {owner}")
+        declared: object = section  # nothing checks the types of another package
+        if not isinstance(declared, Section):
+            raise PluginFault(f"feature {name} has {type(section).__name__} for '{key}', expected a Section")
+        if section.list_of and not section.read:
+            raise PluginFault(f"feature {name} has the list '{key}' without `read`")
+
+
+def _owner_of(key: str, keys: Mapping[str, tuple[str, ...]]) -> str | None:
+    if key in HOST_SECTIONS:
+        return "the gateway"
+    return next((name for name, sections in keys.items() if key in sections), None)
 
 
 def _name_of(package: str) -> str:

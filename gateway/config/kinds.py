@@ -10,6 +10,7 @@ import msgspec
 
 if TYPE_CHECKING:  # every driver's plugin may import this module, and models are slow to import
     from gateway.config.document_models import DestinationModel, SourceModel
+    from gateway.config.model import Model
     from gateway.config.models import Device, Exposed, Exposure, Link, ServerLink, Uplink
     from gateway.config.tag import Tag
     from gateway.core.document import DocumentKind
@@ -52,6 +53,16 @@ class DriverEnds(msgspec.Struct, frozen=True):
         """Return the models that these drivers have for the field's entries."""
         models = (driver.source if self.end == "source" else driver.destination for driver in drivers)
         return [model for model in models if model is not None]
+
+
+def driver_ends(model: type[Model]) -> dict[str, DriverEnds]:
+    """Return the fields of a section whose entries have the models of drivers, by key."""
+    return {
+        field.alias or name: mark
+        for name, field in model.model_fields.items()
+        for mark in field.metadata
+        if isinstance(mark, DriverEnds)
+    }
 
 
 class Kinds(msgspec.Struct, frozen=True, kw_only=True):

@@ -228,6 +228,7 @@ def _assemble(
         console=console,
         feature_sections=sections,
         sections=frozenset(map(str, root.items)).difference(unusable),
+        left_out_sections=frozenset(unusable),
         left_out=tuple(faults.left_out[already_left_out:]),
         sources=sources,
         texts=DeviceTexts() if links.left_out else known.texts(),

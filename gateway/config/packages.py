@@ -16,9 +16,10 @@ class PluginFault(GatewayError):
 
 
 class Plugin(Protocol):
-    """A `DriverPlugin` or an `UplinkPlugin`."""
+    """A `DriverPlugin` or an `UplinkPlugin`, or a `Feature`."""
 
-    contract: int
+    @property
+    def contract(self) -> int: ...
 
 
 PluginT = TypeVar("PluginT", bound=Plugin)

@@ -17,14 +17,13 @@ from gateway.config.bridges import DeviceBridge, ServerBridge
 from gateway.config.console import ConsoleSection
 from gateway.config.feature_sections import (
     DeclaredSection,
-    driver_ends,
     failure_of,
     in_order,
     is_shipped,
     section_models,
 )
 from gateway.config.journal import JournalSection
-from gateway.config.kinds import DriverModels, Kinds, ServerModels
+from gateway.config.kinds import DriverModels, Kinds, ServerModels, driver_ends
 from gateway.config.model import Model
 from gateway.config.models import Commands, GatewaySection, HttpSection, ScanSection
 from gateway.config.publish import Publish

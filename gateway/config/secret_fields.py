@@ -11,9 +11,9 @@ import msgspec
 from pydantic import BaseModel
 
 from gateway.config.console import ConsoleSection
-from gateway.config.feature_sections import driver_ends, section_models
+from gateway.config.feature_sections import section_models
 from gateway.config.journal import JournalSection
-from gateway.config.kinds import DocumentModels, Kinds
+from gateway.config.kinds import DocumentModels, Kinds, driver_ends
 from gateway.config.models import Commands, GatewaySection, HttpSection, ScanSection
 from gateway.config.publish import Publish
 from gateway.config.secret_marks import NotSecret, Secret, SecretMark

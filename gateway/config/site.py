@@ -193,6 +193,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     console: ConsoleSection
     feature_sections: Mapping[str, SiteSection] = {}  # by key
     sections: frozenset[str] = frozenset()  # the top-level keys that are present, even if empty, and usable
+    left_out_sections: frozenset[str] = frozenset()  # present, but their feature cannot be used
     left_out: tuple[str, ...] = ()  # a line for each part that does not run because of a feature
     sources: Sources
     texts: DeviceTexts  # what the devices were made from
@@ -212,12 +213,18 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
         """The rules by which uplinks send the events of features."""
         return [rule for section in self.feature_sections.values() for rule in section.events]
 
+    def with_spec(self, key: str, spec: object) -> Site:
+        """Return the site with another spec for one of its features' sections."""
+        section = msgspec.structs.replace(self.feature_sections[key], spec=spec)
+        return msgspec.structs.replace(self, feature_sections={**self.feature_sections, key: section})
+
     def leaving_out(self, keys: Collection[str], lines: Iterable[str]) -> Site:
         """Return the site without some sections of features. `lines` give the reasons."""
         return msgspec.structs.replace(
             self,
             feature_sections={key: item for key, item in self.feature_sections.items() if key not in keys},
             sections=self.sections.difference(keys),
+            left_out_sections=self.left_out_sections.union(keys),
             left_out=(*self.left_out, *lines),
         )
 
@@ -237,14 +244,11 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
 
     def without_text(self) -> Site:
         """To be kept: with all worked out nobody asks for lines any more, and the files' tree is large."""
-        sections = {
-            key: msgspec.structs.replace(section, spec=section.spec.without_text())
-            for key, section in self.feature_sections.items()
-            if isinstance(section.spec, HoldsText)
-        }
-        return msgspec.structs.replace(
-            self, locate=_no_lines, feature_sections={**self.feature_sections, **sections}
-        )
+        site = msgspec.structs.replace(self, locate=_no_lines)
+        for key, spec in self.specs.items():
+            if isinstance(spec, HoldsText):
+                site = site.with_spec(key, spec.without_text())
+        return site
 
     def located(self, problems: Iterable[Problem]) -> list[str]:
         """Problems that a room found, as `file:line:column: found …, expected …`, once for each place.

@@ -21,7 +21,7 @@ def configure(folder: Path, member: int) -> ClusterSection:
     members = ", ".join(f'{number}: "127.0.0.1:{7400 + number}"' for number in (1, 2, 3, 4))
     cluster = f"cluster: {{name: plant, member: {member}, members: {{{members}}}}}"
     (folder / "gateway.yaml").write_text(f"version: 1\ngateway: {{name: gw}}\n{cluster}")
-    section = load(folder, kinds()).cluster
+    section = load(folder, kinds()).section(ClusterSection)
     assert section is not None
     return section
 

@@ -8,6 +8,8 @@ import textwrap
 from pathlib import Path
 from typing import Any
 
+from gateway.cluster.cache.config import CacheSection
+from gateway.cluster.config import ClusterSection
 from gateway.cluster.incoming import client_name_of
 from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
@@ -36,20 +38,20 @@ def test_the_configurations_load(tmp_path: Path) -> None:
         (tmp_path / name).chmod(0o600)
     (tmp_path / "gateway.yaml").write_text(SITE + first + commands)
     site = load(tmp_path, kinds())
-    assert site.cluster is not None
+    assert site.section(ClusterSection) is not None
     assert site.commands[0].model.when == "leading"
     four = first.replace("{1: ", '{4: "10.0.0.14:7400", 1: ')
     (tmp_path / "gateway.yaml").write_text(SITE + four + pbft)
-    changed = load(tmp_path, kinds()).cluster
+    changed = load(tmp_path, kinds()).section(ClusterSection)
     assert changed is not None
     assert changed.algorithm == "pbft"
     (tmp_path / "gateway.yaml").write_text(SITE + cache)
-    outside = load(tmp_path, kinds()).cache
+    outside = load(tmp_path, kinds()).section(CacheSection)
     assert outside is not None
     assert (outside.max_bytes, outside.write) == (2 * 10**9, "back")
     [of_member] = re.findall(r"needs no addresses or certificates: `(.*?)`", TEXT)
     (tmp_path / "gateway.yaml").write_text(SITE + first + of_member)
-    inside = load(tmp_path, kinds()).cache
+    inside = load(tmp_path, kinds()).section(CacheSection)
     assert inside is not None
     assert (inside.cluster, sorted(inside.members), inside.cert) == ("plant-north", [1, 2, 3], "gw1.pem")
 

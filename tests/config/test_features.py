@@ -8,7 +8,9 @@ from tests.feature_packages import ROOT, on_path, write_metadata, write_package
 
 
 def declaring(arguments):
-    return {"feature.py": f"from gateway.core.feature import Feature\nFEATURE = Feature({arguments})\n"}
+    return {
+        "feature.py": f"from gateway.core.feature import Feature, Section\nFEATURE = Feature({arguments})\n"
+    }
 
 
 def test_the_list_has_every_shipped_feature_with_its_sections():
@@ -36,7 +38,13 @@ def test_a_feature_comes_after_those_that_it_requires(tmp_path):
         (declaring("contract=2"), "is for version 2 of the feature contract, expected 1"),
         (declaring("contract=1, requires=('other',)"), "needs other, but feature other is not installed"),
         (declaring("contract=1, requires=('odd',)"), "needs odd, which requires itself"),
-        (declaring("contract=1, sections={'notify': 'config:X'}"), "'notify', which belongs to alarms"),
+        (declaring("contract=1, sections={'notify': Section('a:X')}"), "'notify', which belongs to alarms"),
+        (
+            declaring("contract=1, sections={'links': Section('a:X')}"),
+            "'links', which belongs to the gateway",
+        ),
+        (declaring("contract=1, sections={'odd': 'a:X'}"), "has str for 'odd', expected a Section"),
+        (declaring("contract=1, sections={'odd': Section('a:X', list_of='Odd.')}"), "'odd' without `read`"),
     ],
 )
 def test_an_unusable_feature_has_a_reason_and_the_others_stay(tmp_path, files, reason):
@@ -45,7 +53,7 @@ def test_an_unusable_feature_has_a_reason_and_the_others_stay(tmp_path, files, r
         assert len(features().usable) == len(SHIPPED_FEATURES)
         assert features().unusable["odd"].startswith("feature odd ")
         assert reason in features().unusable["odd"]
-        assert not features().unusable_sections
+        assert features().unusable_sections.keys() <= {"odd"}
 
 
 def test_a_package_cannot_replace_a_shipped_feature(tmp_path):

@@ -24,6 +24,7 @@ from unittest.mock import patch
 from msgspec.structs import replace
 
 from gateway.client.simulate.site import SimulatedSite
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.features.demo.ports import HOST, copy_with_free_ports, demo_config
 from gateway.features.demo.whole_plant.checker import Checker
@@ -145,10 +146,10 @@ class PlantSoak:
 
     def _start_simulator(self, name: str) -> None:
         """The scanner and the archive are apart, so that images wait for the archive."""
-        kind, documents = name.partition(" ")[0], self._site.documents
+        kind, documents = name.partition(" ")[0], self._site.section(DocumentsSpec)
         if kind == "dicom":
             documents = replace(documents, **{"destinations" if name == kind else "sources": {}})
-        simulated = replace(self._simulated, site=replace(self._site, documents=documents))
+        simulated = replace(self._simulated, site=self._site.with_spec("documents", documents))
         self._simulators[name] = self._group.create_task(simulators_of(self._site)[kind](simulated))
 
     def _start_gateway(self) -> None:
@@ -177,8 +178,8 @@ class PlantSoak:
             name: site.links[name].model.host.port
             for name in ("boiler-house", "substation", "water", "steriliser")
         }
-        records = site.documents.destinations["records"].model.url.host.port
-        monitors = site.documents.sources["monitors"].model.listen.port
+        records = site.section(DocumentsSpec).destinations["records"].model.url.host.port
+        monitors = site.section(DocumentsSpec).sources["monitors"].model.listen.port
         ports |= {"broker": self._broker_port, "records": records, "monitors": monitors}
         peers: list[dict[str, Outage]] = [
             {"line cut": partial(network.refuse, port), "line silent": partial(network.silence, port)}

@@ -1,4 +1,4 @@
-"""What the whole gateway depends on besides its parts: a clock that nobody sets, certificates that hold."""
+"""The health of what belongs to no part: the clock, certificates, and sections that are left out."""
 
 from __future__ import annotations
 
@@ -61,6 +61,7 @@ class ClockAndCertificates(Part):
         return ServiceHealth(warnings=tuple(self._warnings()), names_itself=True)
 
     def _warnings(self) -> Iterator[str]:
+        yield from self._site().left_out
         if self._step is not None:
             by_ns, at_ns = self._step
             ago_ns = self._clock.monotonic_ns() - at_ns

@@ -144,7 +144,8 @@ class CompiledDocuments:
         self._name: Final = spec.name
         self.problems: Final[Sequence[Problem]] = (
             ()
-            if site.section(DocumentsSpec) is not None
+            # While the section is left out, the messages wait in the journal.
+            if site.section(DocumentsSpec) is not None or "documents" in site.left_out_sections
             else (Problem(("uplinks", spec.name), "no section documents", "documents, with a route from it"),)
         )
 

@@ -88,11 +88,11 @@ class Room:
         return self
 
     def use(self, site: Compiled) -> None:
-        assert site.alarms is not None
-        self.plan: AlarmPlan = site.alarms
-        streams = list(self.service.connect(site.alarms))
-        if site.alarms.events is not None:
-            kept = Stream("cloud", ReportPolicy(), Priority.ALARM, {site.alarms.events: (0,)})
+        assert site.plan(AlarmPlan) is not None
+        self.plan: AlarmPlan = site.plan(AlarmPlan)
+        streams = list(self.service.connect(site.plan(AlarmPlan)))
+        if site.plan(AlarmPlan).events is not None:
+            kept = Stream("cloud", ReportPolicy(), Priority.ALARM, {site.plan(AlarmPlan).events: (0,)})
             box: Any = self.rig.box
             streams.append((kept, (box,)))
         self.rig.hub.connect(streams, Image(site.layouts))

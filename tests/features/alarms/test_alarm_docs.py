@@ -13,6 +13,7 @@ from gateway.config.load import check
 from gateway.core.alarms import AlarmPriority, AlarmState
 from gateway.features.alarms.cli import lines_of
 from gateway.features.alarms.payloads import AlarmList, alarm_view
+from gateway.features.alarms.plan import AlarmPlan
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from tests.features.alarms.alarm_rig import AROUND, DEVICES, blocks
@@ -44,7 +45,7 @@ def test_every_example_is_sound(text: str, tmp_path: Path) -> None:
     report = check(tmp_path, kinds())
     assert (report.errors, report.warnings) == ((), ())
     assert report.site is not None
-    assert compile_site(report.site).alarms is not None
+    assert compile_site(report.site).plan(AlarmPlan) is not None
 
 
 def test_a_message_is_as_it_says() -> None:

@@ -9,6 +9,7 @@ import re
 import pytest
 
 from drivers.kinds import SHIPPED_DRIVERS
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.core.errors import GatewayError
@@ -55,7 +56,7 @@ class Bench:
 def test_the_plant_has_every_driver_and_each_has_a_simulator() -> None:
     site = plant()
     compile_site(site)
-    ends = [*site.documents.sources.values(), *site.documents.destinations.values()]
+    ends = [*site.section(DocumentsSpec).sources.values(), *site.section(DocumentsSpec).destinations.values()]
     drivers = {one.driver for one in [*site.links.values(), *ends]}
     assert drivers == {*SHIPPED_DRIVERS, "hl7", "dicom", "fhir"}
     assert all(has_part(kind, "site_simulator") for kind in drivers)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.inventory import read_inventory
 from gateway.config.load import Report, check
 from tests.config.kinds import kinds
@@ -34,7 +35,7 @@ def test_without_routes_everything_goes_everywhere(tmp_path: Path) -> None:
     report = checked(tmp_path, ENDS)
     assert report.warnings == ()
     assert report.site is not None
-    section = report.site.documents
+    section = report.site.section(DocumentsSpec)
     assert section is not None
     assert [route.to for route in section.routes] == [("lab", "archive")]
     assert section.destinations["archive"].model.max_bytes == 20 * 10**9
@@ -53,7 +54,7 @@ def test_what_no_route_is_about_gets_a_warning(tmp_path: Path) -> None:
 def test_a_site_without_the_section_has_no_documents(tmp_path: Path) -> None:
     report = checked(tmp_path, "version: 1\ngateway: {name: gw}\ndocuments:\n")
     assert report.site is not None
-    assert report.site.documents is None
+    assert report.site.section(DocumentsSpec) is None
 
 
 def test_a_backup_has_the_maps_that_routes_name_and_knows_tokens_as_secrets(tmp_path: Path) -> None:

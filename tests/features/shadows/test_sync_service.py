@@ -16,6 +16,7 @@ from gateway.core.command import Arrival, Command, CommandResult, Outcome, Polic
 from gateway.core.errors import LinkError
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.core.snapshot import Reading
+from gateway.features.shadows.plan import SyncPlan
 from gateway.features.shadows.service import SyncService
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.uplink import CommandMessage
@@ -73,9 +74,9 @@ class Room:
             configuration=Path("/etc"),
             check=self._check,
         )
-        assert self.site.sync is not None
-        self.rig.hub.connect(list(self.service.connect(self.site.sync)), Image(self.site.layouts))
-        await self.service.start(self.site.sync)
+        assert self.site.plan(SyncPlan) is not None
+        self.rig.hub.connect(list(self.service.connect(self.site.plan(SyncPlan))), Image(self.site.layouts))
+        await self.service.start(self.site.plan(SyncPlan))
         self.scan()
         await self.seconds(1)
         return self

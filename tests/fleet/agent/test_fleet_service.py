@@ -21,6 +21,7 @@ from gateway.fleet.agent.gateway_watch import GatewayWatch
 from gateway.fleet.agent.jobs import Gateway
 from gateway.fleet.agent.memory import Memory
 from gateway.fleet.agent.views import AgentView, OfferView
+from gateway.fleet.config import FleetSpec
 from gateway.fleet.identity import Identity
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import ClusterPresence, Report, Update
@@ -56,7 +57,7 @@ def test_the_section_becomes_the_settings(tmp_path: Path) -> None:
         "  proxy: {address: 'Proxy.example:3128', username: gw, password_file: password}\n"
         "  share: {listen: 10.0.0.11, neighbours: ['[fd00::1]:81']}\n"
     )
-    assert agent_settings(load(tmp_path, kinds()).fleet) == FleetSettings(
+    assert agent_settings(load(tmp_path, kinds()).section(FleetSpec)) == FleetSettings(
         gateway="gw1",
         site="north",
         time_zone="Europe/Berlin",
@@ -130,7 +131,7 @@ def test_a_gateway_that_has_joined_warns_of_an_agent_that_does_not_run(tmp_path:
                 run_in_thread=at_once,
                 **unused,
             )
-            await service.start(load(tmp_path, kinds()).fleet)
+            await service.start(load(tmp_path, kinds()).section(FleetSpec))
             await asyncio.sleep(0.05)
             assert service.health().warnings == ()
             clock.now_s += 61

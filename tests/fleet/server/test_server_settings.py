@@ -10,6 +10,7 @@ import pytest
 
 from gateway.config.load import load
 from gateway.core.errors import ConfigError
+from gateway.fleet.config import FleetSpec
 from gateway.fleet.locations import Locations
 from gateway.fleet.service import server_settings
 from gateway.fleet.settings import Address, ClusterSettings, WebhookSettings
@@ -41,7 +42,7 @@ def write_site(folder: Path, text: str) -> Path:
 
 
 def test_the_server_is_told_all_of_its_section(tmp_path: Path) -> None:
-    settings = server_settings(load(write_site(tmp_path, SITE), kinds()).fleet)
+    settings = server_settings(load(write_site(tmp_path, SITE), kinds()).section(FleetSpec))
     assert settings.cluster == ClusterSettings(name="plant", member=2)
     assert (settings.stream, settings.serves_anybody) == (Address("10.0.0.5", 7444), True)
     assert settings.webhooks == (WebhookSettings(url="https://pager.example/fleet", key=b"secret"),)

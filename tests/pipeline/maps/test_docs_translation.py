@@ -12,6 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.documents import load_document_map
 from gateway.core.document import Document
 from gateway.core.patients import Patient
@@ -112,9 +113,9 @@ def test_values_of_devices_become_resources_as_the_page_about_patients_says(tmp_
     plant = Plant(tmp_path, site=PUMPS.replace("uplinks: {cloud", "#") + shown)
     plant.read("pump-1", 1480)
     site = plant.compiled.site
-    assert site.documents is not None
+    assert site.section(DocumentsSpec) is not None
     one = document_translator(
-        site.documents.maps["value-to-fhir"], gateway="gw1", site="", patients=PatientsOfCase()
+        site.section(DocumentsSpec).maps["value-to-fhir"], gateway="gw1", site="", patients=PatientsOfCase()
     )
     (batch,) = [batch for _, _, batch in plant.paper.records if batch.layout.device == "pump-1"]
     (route,) = RuleCompiler(site).routes(stream_name(site.publish[0]), batch.layout)

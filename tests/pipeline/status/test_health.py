@@ -37,9 +37,7 @@ class Watched:
 
     def __init__(self, site: Any = None) -> None:
         self.clock = Clock()
-        found = site or SimpleNamespace(
-            links={}, uplinks={}, cluster=None, cache=None, storage=None, sites=None
-        )
+        found = site or SimpleNamespace(links={}, uplinks={}, feature_sections={}, left_out=())
         read: Callable[[Callable[[], None]], None] = lambda work: work()  # noqa: E731 - at once
         self.part = ClockAndCertificates(lambda: found, clock=self.clock, read_files=read)  # type: ignore[arg-type]  # a stand-in
 

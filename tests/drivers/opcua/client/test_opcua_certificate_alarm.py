@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from gateway.features.alarms.plan import AlarmPlan
 from tests.drivers.opcua.event_rig import DAY, Alarms
 from tests.drivers.opcua.reading_client import ReadingClient
 from tests.drivers.opcua.served import ServedSite
@@ -32,7 +33,7 @@ def test_a_server_has_an_alarm_until_it_has_another_certificate(tmp_path: Path, 
 
 
 def test_the_alarm_needs_no_configuration(tmp_path: Path) -> None:
-    alarms = ServedSite(tmp_path).compiled.alarms
+    alarms = ServedSite(tmp_path).compiled.plan(AlarmPlan)
     assert alarms is not None
     assert "link mes" in alarms.fault_devices
 

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from gateway.config.load import check, load
-from gateway.features.alarms.notifications.config import Recipient
+from gateway.features.alarms.notifications.config import NotifySpec, Recipient
 from gateway.features.alarms.notifications.delivery import TEXT_BYTES_MAX, Courier, Message
 from gateway.features.alarms.notifications.outbox import Outbox, Piece
 from gateway.features.alarms.notifications.text import Sender
@@ -77,7 +77,7 @@ def example(name: str, receiver: Receiver, folder: Path) -> Recipient:
     text = re.sub(r"https://[\w.]+", receiver.url, text).replace("credential:ntfy", "token")
     (folder / "gateway.yaml").write_text(AROUND + DEVICES + text)
     (folder / "token").write_text("tk_secret\n")
-    notify = load(folder, kinds()).notify
+    notify = load(folder, kinds()).section(NotifySpec)
     assert notify is not None
     return notify.to[name]
 

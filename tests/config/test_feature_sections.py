@@ -1,0 +1,208 @@
+"""Sections of features: those of other packages, and those whose feature is missing or fails."""
+
+import json
+from contextlib import contextmanager
+
+import pytest
+
+from gateway.config import features as finder
+from gateway.config.features import features
+from gateway.config.inline_secrets import find_secrets
+from gateway.config.inventory import read_inventory
+from gateway.config.load import ConfigErrors, check, load
+from gateway.config.packages import PluginFault
+from gateway.config.schema import schema
+from gateway.pipeline.plan.compiled import compile_site, says_the_same
+from gateway.pipeline.plan.dead_ends import dead_ends
+from gateway.pipeline.plan.kinds import kinds
+from tests.config.kinds import kinds as few_kinds
+from tests.config.loading import HEAD, errors, written
+from tests.feature_packages import on_path, write_package
+
+MODELS = """
+    from typing import Annotated
+
+    from gateway.config.model import Model
+    from gateway.config.secret_marks import Secret
+    from gateway.config.values import FileRef
+    from gateway.pipeline.plan.planners import Planner
+
+    class HttpSection(Model):  # the gateway has a model of this name
+        text: str = "hello"
+        phrase: Annotated[str, Secret()] = ""
+        seal: Annotated[str, FileRef(secret=True)] | None = None
+
+    def fail(*arguments):
+        raise KeyError("lost")
+
+    def read_all(reading):
+        return tuple(entry.text for _, _, entry in reading.entries(HttpSection))
+
+    PLANNER = Planner(plan=lambda compiled: [compiled.site.section(HttpSection).text])
+    REFUSING = Planner(errors=lambda site: ["no greeting today"])
+    BAD_PLAN, BAD_ERRORS = Planner(plan=fail), Planner(errors=fail)
+"""
+PLANT = """\
+uplinks: {cloud: {kind: mqtt, url: "mqtt://127.0.0.1:1"}}
+devices:
+  oven:
+    host: 127.0.0.1:2
+    unit: 1
+    tags:
+      heat: {at: "hr:0", type: int16, write: {}%s}
+"""
+
+
+@contextmanager
+def greeting(folder, section="'config:HttpSection'", parts="", feature=None):
+    declared = f"FEATURE = Feature(contract=1, sections={{'greeting': Section({section})}}, {parts})"
+    text = f"from gateway.core.feature import Feature, Section\n{feature or declared}\n"
+    write_package(folder / "packages", "greeting", {"feature.py": text, "config.py": MODELS})
+    with on_path(folder / "packages"):
+        yield
+
+
+@pytest.fixture
+def without(monkeypatch):
+    """Make a shipped feature unusable. `tests/features/test_missing_feature.py` removes its folder."""
+
+    def remove(name):
+        load_shipped = finder._load_shipped
+
+        def load_others(package):
+            if package.endswith(name):
+                raise PluginFault(f"feature {name} is not installed")
+            return load_shipped(package)
+
+        monkeypatch.setattr(finder, "_load_shipped", load_others)
+        features.cache_clear()
+
+    yield remove
+    features.cache_clear()
+
+
+def secrets_in(text):
+    return [secret.value for secret in find_secrets(text, few_kinds())]
+
+
+def test_a_section_is_validated_compiled_and_watched(tmp_path):
+    written(tmp_path, "first", "seal.txt").chmod(0o600)
+    text = f"{HEAD}greeting: {{text: hi, phrase: sesame, seal: seal.txt}}\n"
+    written(tmp_path, text)
+    with greeting(tmp_path, parts="compile='config:PLANNER'"):
+        compiled = compile_site(load(tmp_path, few_kinds()))
+        assert compiled.site.specs["greeting"].seal == str(tmp_path / "seal.txt")
+        assert compiled.plan(list) == ["hi"]
+        assert says_the_same(compiled)
+        written(tmp_path, "second", "seal.txt")
+        assert not says_the_same(compiled)
+        assert secrets_in(text) == ["sesame"]
+        [named] = read_inventory(tmp_path, few_kinds()).named
+        assert (named.key, named.is_secret) == ("greeting.seal", True)
+
+
+def test_a_site_without_the_section_does_not_load_its_code(tmp_path):
+    written(tmp_path, HEAD)
+    with greeting(tmp_path, "'nowhere:Model'", "compile='nowhere:PLANNER'"):
+        site = compile_site(load(tmp_path, few_kinds())).site
+    assert (site.specs, site.left_out) == ({}, ())
+
+
+def test_errors_have_their_position_and_the_section_is_a_known_key(tmp_path):
+    written(tmp_path, f"{HEAD}greeting:\n  text: 5\ngreting: {{}}\n")
+    with greeting(tmp_path):
+        wrong_type, unknown = errors(tmp_path, check(tmp_path, few_kinds()))
+    assert wrong_type.startswith("gateway.yaml:4:9: found the number 5, expected text")
+    assert unknown.startswith("gateway.yaml:5:1: found unknown section 'greting'")
+    assert "greeting" in unknown
+
+
+def test_a_planner_can_refuse_a_site(tmp_path):
+    written(tmp_path, f"{HEAD}greeting:\n")
+    with (
+        greeting(tmp_path, parts="compile='config:REFUSING'"),
+        pytest.raises(ConfigErrors, match="no greeting"),
+    ):
+        compile_site(load(tmp_path, few_kinds()))
+
+
+def test_included_files_extend_a_list(tmp_path):
+    written(tmp_path, f"{HEAD}greeting: [{{text: a}}]\ninclude: more.yaml\n")
+    written(tmp_path, "greeting: [{text: b}]\n", "more.yaml")
+    with greeting(tmp_path, "'config:HttpSection', read='config:read_all', list_of='Greetings.'"):
+        assert load(tmp_path, few_kinds()).section(tuple) == ("a", "b")
+
+
+@pytest.mark.long
+def test_the_schema_has_the_section_beside_a_model_of_the_same_name(tmp_path):
+    before = schema(few_kinds())
+    with greeting(tmp_path):
+        after = schema(few_kinds())
+    assert after["properties"].pop("greeting") == {"$ref": "#/$defs/greeting.HttpSection"}
+    assert list(after["$defs"].pop("greeting.HttpSection")["properties"]) == ["text", "phrase", "seal"]
+    assert json.dumps(after) == json.dumps(before)
+
+
+@pytest.mark.parametrize(
+    ("declared", "reason"),
+    [
+        ({"feature": "import nowhere"}, "does not load: ModuleNotFoundError"),
+        ({"section": "'nowhere:Model'"}, "feature greeting does not load: ModuleNotFoundError"),
+        ({"section": "'config:MISSING'"}, "feature greeting does not load: AttributeError"),
+        ({"section": "'config:fail'"}, "as the model of 'greeting', expected a Model"),
+        ({"section": "'config:HttpSection', read='config:fail'"}, "feature greeting fails: KeyError: 'lost'"),
+        ({"parts": "compile='config:fail'"}, "has function as its planner, expected a Planner"),
+        ({"parts": "compile='config:BAD_PLAN'"}, "feature greeting fails: KeyError: 'lost'"),
+        ({"parts": "compile='config:BAD_ERRORS'"}, "feature greeting fails: KeyError: 'lost'"),
+    ],
+)
+def test_the_section_of_a_failing_feature_is_left_out(tmp_path, caplog, declared, reason):
+    text = f"{HEAD}greeting: {{phrase: sesame}}\n"
+    written(tmp_path, text)
+    with greeting(tmp_path, **declared):
+        report = check(tmp_path, few_kinds())
+        compiled = compile_site(load(tmp_path, few_kinds()))
+        warnings = [*report.warnings, *report.site.located(dead_ends(compiled))]
+        assert secrets_in(text) == ["sesame"]
+    [line] = compiled.site.left_out
+    assert "gateway.yaml:3:" in line
+    assert "found section 'greeting', which cannot be used: feature greeting" in line
+    assert reason in line
+    assert warnings == [line] == [record.reason for record in caplog.records]
+    assert (compiled.site.specs, compiled.plans, "greeting" in compiled.site.sections) == ({}, {}, False)
+
+
+def test_alarms_of_tags_are_named_when_their_feature_is_missing(tmp_path, without):
+    without("alarms")
+    written(tmp_path, HEAD + PLANT % ", alarm: {high: 90}")
+    [line] = compile_site(load(tmp_path, kinds())).site.left_out
+    assert "gateway.yaml:9:" in line
+    assert "found 'alarm' in 1 place, which cannot be used: feature alarms is not installed" in line
+
+
+def test_secrets_of_a_missing_feature_stay_hidden(without):
+    without("alarms")
+    text = "notify: {to: {chat: {webhook: 'https://chat.example/T0/sesame', headers: {x-key: open}}}}\n"
+    assert secrets_in(text) == ["https://chat.example/T0/sesame", "open"]
+
+
+def test_commands_for_a_leader_do_not_run_while_the_cluster_is_left_out(tmp_path, without):
+    without("forecasts")
+    rules = """\
+cluster: {name: hall, member: 1, members: {1: "127.0.0.1:7400"}}
+commands:
+  - {uplink: cloud, match: oven/*, topic: "led/{device}/{tag}", when: leading}
+  - {uplink: cloud, match: oven/*, topic: "any/{device}/{tag}"}
+"""
+    written(tmp_path, HEAD + PLANT % "" + rules)
+    site = compile_site(load(tmp_path, kinds())).site
+    assert [rule.index for rule in site.commands] == [1]
+    section, rule = site.left_out
+    assert "feature cluster needs forecasts, but feature forecasts is not installed" in section
+    assert "this rule is left out" in rule
+
+
+def test_an_uplink_that_makes_documents_waits_for_their_feature(tmp_path, without):
+    without("documents")
+    written(tmp_path, f"{HEAD}uplinks: {{records: {{kind: documents}}}}\ndocuments: {{}}\n")
+    assert list(compile_site(load(tmp_path, kinds())).uplinks) == ["records"]
