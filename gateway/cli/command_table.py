@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, MutableMapping
-from functools import cache
 from importlib import import_module
 from typing import TYPE_CHECKING, Final, NamedTuple, get_args
 
@@ -56,7 +55,6 @@ class FeatureCommands(NamedTuple):
     faults: tuple[tuple[str, str], ...]  # name and message: clashes, and unusable features of other packages
 
 
-@cache
 def feature_commands() -> FeatureCommands:
     """Assign each name to one feature. The gateway, its drivers and its shipped features come first."""
     from drivers.kinds import SHIPPED_DRIVERS
@@ -67,7 +65,7 @@ def feature_commands() -> FeatureCommands:
     holders = {kind: f"driver {kind}" for kind in SHIPPED_DRIVERS} | dict.fromkeys(
         OWN_COMMANDS, "the gateway"
     )
-    unusable = {}
+    unusable: dict[str, str] = {}
     for shipped, names in SHIPPED_COMMANDS.items():
         holders |= dict.fromkeys(names, f"feature {shipped}")
         if shipped in installed.unusable:

@@ -61,7 +61,7 @@ def add(name: str, may: tuple[str, ...], state: Path | None, **limits: str | Non
 
     gateway app add mes --may "read,write recipes/*" --may "command press/sp"
     """
-    for line in remove_application(name, may, limits, state):
+    for line in add_application(name, may, limits, state):
         echo(line)
 
 
@@ -80,7 +80,7 @@ def list_applications(state: Path | None, *, as_json: bool) -> None:
 @_STATE
 def change(name: str, may: tuple[str, ...], state: Path | None, **limits: str | None) -> None:
     """Change what NAME may do, and how much. What is not named stays."""
-    echo(remove_application(name, may, limits, state))
+    echo(change_application(name, may, limits, state))
 
 
 @app.command(short_help="Make a new secret.")
@@ -95,7 +95,7 @@ def change(name: str, may: tuple[str, ...], state: Path | None, **limits: str | 
 @_STATE
 def rotate(name: str, keep_old: str, state: Path | None) -> None:
     """Make a new secret for NAME, and print it once. An application that was revoked gets in again."""
-    for line in remove_application(name, keep_old, state):
+    for line in rotate_application(name, keep_old, state):
         echo(line)
 
 
@@ -104,7 +104,7 @@ def rotate(name: str, keep_old: str, state: Path | None) -> None:
 @_STATE
 def revoke(name: str, state: Path | None) -> None:
     """End secrets and tokens of NAME at all gateways, and its streams. `rotate` lets it in again."""
-    echo(remove_application(name, state))
+    echo(revoke_application(name, state))
 
 
 @app.command(short_help="Remove an application.")
