@@ -10,6 +10,7 @@ from pathlib import Path
 import drivers
 import gateway
 from gateway.api.metrics import families_of
+from gateway.cluster.metrics import cluster_families
 from gateway.core.bounded import Bound
 from gateway.features.documents.api import DocumentQueueView, DocumentSourceView, DocumentsView
 from gateway.features.documents.metrics import document_families
@@ -51,7 +52,6 @@ def metrics_table() -> str:
     status = plant_status(
         servers=(ServerStatus(name="s", driver="modbus", address="", state="up", exceptions_total={"2": 1}),),
         bridges=(BridgeStatus(name="b", targets=1, states={"sent": 1}),),
-        cluster=ClusterView(name="c", member=1, state="leader"),
         journal=JournalStatus(
             state="ok",
             limit_bytes=1,
@@ -60,11 +60,12 @@ def metrics_table() -> str:
         ),
     )
     lines = ["| metric | labels | meaning |", "|---|---|---|"]
+    cluster = ClusterView(name="c", member=1, state="leader")
     documents = DocumentsView(
         sources=(DocumentSourceView(name="s", driver="d"),),
         destinations=(DocumentQueueView(name="d", state="ok"),),
     )
-    for family in (*families_of(status), *document_families(documents)):
+    for family in (*families_of(status), *cluster_families(cluster), *document_families(documents)):
         labels = ", ".join(f"`{name}`" for name, _ in family.samples[0].labels) if family.samples else ""
         lines.append(f"| `{family.name}` | {labels} | {family.help} |")
     return "\n".join(lines) + "\n"

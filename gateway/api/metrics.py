@@ -16,7 +16,6 @@ from prometheus_client.registry import Collector
 from gateway.core.metrics import Family, Sample
 from gateway.pipeline.bridges.status import BridgeStatus
 from gateway.pipeline.views.source import (
-    ClusterView,
     ComponentStatus,
     HistoryStatus,
     LineQuality,
@@ -90,8 +89,6 @@ def families_of(status: Status) -> Iterator[Family]:
     yield from _uplink_families(status.uplinks)
     if status.bridges:
         yield from _bridge_families(status.bridges)
-    if status.cluster is not None:
-        yield from _cluster_families(status.cluster)
     yield from _journal_families(status)
     yield Family(
         name="gateway_commands_total",
@@ -305,29 +302,6 @@ def _bridge_families(bridges: tuple[BridgeStatus, ...]) -> Iterator[Family]:
         kind="counter",
         samples=tuple(Sample(outcomes[outcome], (("outcome", outcome),)) for outcome in _BRIDGE_OUTCOMES),
     )
-
-
-def _cluster_families(cluster: ClusterView) -> Iterator[Family]:
-    is_in = cluster.state != "stopped"
-    reached = sum(member.is_connected for member in cluster.members)
-    for name, text, value in (
-        ("up", "1 while this gateway takes part in the cluster", is_in),
-        ("leader", "1 while this gateway leads", is_in and cluster.leader == cluster.member),
-        (
-            "leader_known",
-            "1 while there is a leader; 0: nothing can be written",
-            bool(cluster.leader),
-        ),
-        ("members_reached", "Members that take part, including this one", reached),
-        ("members_spare", "How many more members may fail", cluster.survives),
-        ("keys", "Keys in the store", cluster.keys),
-        (
-            "behind_entries",
-            "Decided entries that are not applied here yet",
-            cluster.committed - cluster.applied,
-        ),
-    ):
-        yield _gauge(f"gateway_cluster_{name}", text, value)
 
 
 def _journal_families(status: Status) -> Iterator[Family]:

@@ -13,9 +13,9 @@ from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader, LinkDriver
+from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
-from gateway.pipeline.flow.image import Reading
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.trial import TrialResult
 from gateway.pipeline.views.source import UplinkStatus

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Final
 
-from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms
 from gateway.core.service import Part, ServiceHealth
 
 NAME: Final = "configuration"
@@ -18,7 +16,6 @@ class RestartState(Part):
     def __init__(self, *, fallback: str = "") -> None:
         self.pending: tuple[str, ...] = ()  # sections that have changed and apply at the next start
         self.fallback = fallback  # as in `Startup`; cleared when another configuration is loaded
-        self._reported: tuple[object, ...] = ()
 
     @property
     def has_findings(self) -> bool:
@@ -29,12 +26,3 @@ class RestartState(Part):
         """Return a warning for each finding."""
         pending = f"a restart is pending: changes to {', '.join(self.pending)} apply at the next start"
         return ServiceHealth(warnings=tuple(filter(None, [self.fallback, pending if self.pending else ""])))
-
-    def report_alarm(self, gateway: str, alarms: Callable[[], ReportedAlarms | None]) -> None:
-        """Raise or clear the alarm about a failed start. This also clears the alarm of an earlier run."""
-        engine = alarms()
-        if engine is None or self._reported == (engine, gateway, self.fallback):
-            return
-        self._reported = engine, gateway, self.fallback
-        fault = Fault(code="start failed", text=self.fallback, priority=AlarmPriority.HIGH)
-        engine.report(gateway, [fault] if self.fallback else [], part=NAME)

@@ -251,3 +251,11 @@ class LooksIntoDocuments(Protocol):
 
 MakeSource: TypeAlias = "Callable[[SourceModel], DocumentSource]"
 MakeDestination: TypeAlias = "Callable[[DestinationModel], DocumentDestination]"
+
+
+class UplinkIntakes(Protocol):
+    """A service that stores the messages of uplinks as documents."""
+
+    def intake_of(self, uplink: str) -> DocumentIntake:
+        """Return the intake for an uplink's messages. Raises `StorageError` while a reload replaces it."""
+        ...

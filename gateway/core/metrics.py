@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Literal
 
 import msgspec
@@ -21,3 +22,15 @@ class Family(msgspec.Struct, frozen=True, kw_only=True):
     help: str
     kind: Literal["counter", "gauge"]
     samples: tuple[Sample, ...]
+
+
+def check_family(family: Family) -> None:
+    """Raise `ValueError` or `TypeError` if Prometheus' text format cannot express the metric."""
+    labels = [label for sample in family.samples for label in sample.labels]
+    for name in (family.name, *[name for name, _ in labels]):
+        if not re.fullmatch(r"[a-zA-Z_][a-zA-Z0-9_]*", name):
+            raise ValueError(f"found the name {name!r}, expected letters, digits and underscores")
+    if not all(isinstance(text, str) for text in (family.help, *[text for _, text in labels])):
+        raise TypeError(f"{family.name}: the help and the values of labels must be strings")
+    if not all(isinstance(sample.value, int | float) for sample in family.samples):
+        raise TypeError(f"{family.name}: the values of samples must be numbers")

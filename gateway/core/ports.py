@@ -119,15 +119,6 @@ class Leading(Protocol):
 
 
 @runtime_checkable
-class DocumentAcceptor(Protocol):
-    """A service that takes what an uplink writes as documents."""
-
-    async def accept_document(self, uplink: str, topic: bytes, payload: bytes) -> None:
-        """Return once it is on disk. Raises as `DocumentIntake.accept`, and `StorageError` while it stops."""
-        ...
-
-
-@runtime_checkable
 class CommandListener(Protocol):
     """A service that receives the results of all commands, whoever sent them."""
 

@@ -1,12 +1,12 @@
 """The interface of services: bridges, uplinks, the cluster, HTTP and other parts of the running gateway.
 
-`gateway.runtime.service_list` lists them. A service inherits `Service` and overrides what it needs. Its
-constructor gets narrow interfaces, never the whole gateway.
+A service inherits `Service` and overrides what it needs. A feature lists its services in `Feature.services`;
+`gateway.runtime.service_list` has those that every gateway has.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Protocol, TypeVar
 
 import msgspec
@@ -74,6 +74,18 @@ class Service(Part, Protocol[Section_contra]):
 
     async def stop(self) -> None:
         """End in order, within a second."""
+        ...
+
+
+class KeepsBacklog(Protocol):
+    """A service that keeps undelivered data in the journal's directory, which a restart can change."""
+
+    def backlog(self) -> Sequence[str]:
+        """Describe each queue that is not empty, without a comma and a space. Called before a stop."""
+        ...
+
+    def takes_over(self, directory: str, backlog: Sequence[str]) -> Sequence[str]:
+        """Return the entries of an earlier journal's backlog that `start` will move here. May block."""
         ...
 
 

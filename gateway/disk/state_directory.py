@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 from pathlib import Path
 from typing import Final
@@ -104,13 +103,6 @@ def configuration_change(state: Path) -> Path:
 def journal_home(state: Path, configured: str | None) -> Path:
     """The directory in which the directory of the journal lies."""
     return state if configured is None else Path(configured)
-
-
-def remove_fleet_settings(state: Path) -> None:
-    """The configuration has no section `fleet`. Raises `OSError`."""
-    for folder in (FLEET_AGENT, FLEET_SERVER):
-        with contextlib.suppress(FileNotFoundError):
-            (state / folder / FLEET_SETTINGS).unlink()
 
 
 def is_backed_up(name: str) -> bool:

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, get_args
+from typing import Final, get_args
 
 import msgspec
 
 from gateway.aio.supervisor import Supervisor
+from gateway.api.ports import Ports, UplinkMessages
+from gateway.api.topics import UplinkTopics, to_service
+from gateway.cluster.store_member import StoreMember
+from gateway.config.site import Site
 from gateway.config.values import HostPort
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.components import Component, ComponentKind
@@ -63,9 +67,9 @@ class FleetService(Service[FleetSpec]):
         supervisor: Supervisor,
         run_in_thread: RunInThread,
         publish: Callable[[str, bytes, bytes], Awaitable[str | None]],
-        member: Callable[[], Any],
+        member: Callable[[], StoreMember | None],
     ) -> None:
-        """`publish(uplink, topic, payload)`: as `DocumentPublisher.publish_document`.
+        """`publish(uplink, topic, payload)`: as `UplinkMessages.publish`.
 
         `member()`: the service `cluster`.
         """
@@ -115,7 +119,7 @@ class FleetService(Service[FleetSpec]):
             await self._supervisor.stop(name)
 
     def hear(self, message: CommandMessage) -> None:
-        """As `TakesMessages.hear`. A notification is only a hint, so its content does not matter."""
+        """As `ReceivesMessages.hear`. A notification is only a hint, so its content does not matter."""
         self._notified.set()
         message.acknowledge()
 
@@ -298,3 +302,23 @@ def _share(share: FleetShare) -> ShareSettings:
 
 def _address(address: HostPort) -> Address:
     return Address(address.host, address.port)
+
+
+def create(ports: Ports) -> FleetService:
+    """Create the service `fleet`."""
+    return FleetService(
+        state=ports.state,
+        filesystem=ports.filesystem,
+        clock=ports.clock,
+        supervisor=ports.supervisor,
+        run_in_thread=ports.run_in_thread,
+        publish=ports.host(UplinkMessages).publish,
+        member=partial(ports.service, StoreMember),
+    )
+
+
+def topics(site: Site) -> Iterator[UplinkTopics]:
+    """Yield the topic on which the fleet server announces new releases."""
+    spec = site.section(FleetSpec)
+    if spec is not None and (notify := spec.section.notify) is not None:
+        yield UplinkTopics(uplink=notify.uplink, filters={notify.topic: 1}, receiver=to_service(FleetService))

@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from gateway.aio.control_socket import open_control_socket
-
-if TYPE_CHECKING:
-    from gateway.cluster.storage.service import StoreMember
+from gateway.cluster.store_member import StoreMember
 
 BACKLOG: Final = 4
 

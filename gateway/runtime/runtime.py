@@ -24,10 +24,10 @@ from gateway.core.errors import GatewayError, InvariantError, StorageError
 from gateway.core.service import KeepsBacklog, Part
 from gateway.disk.state_directory import BACKLOG_AT_STOP
 from gateway.disk.whole import WholeFile
+from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.dispatcher import REFUSED_AT_ONCE_MAX, CommandDispatcher
 from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.delivery.deliveries import Deliveries
-from gateway.pipeline.flow.audit import Audit
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.compiled import Compiled, compile_site, says_the_same
@@ -322,7 +322,6 @@ class Gateway:
             HistoryService: history,
             Status: self.status,
             RecentLogs: self._recent_logs,
-            Services: self.services,
             Core: core,  # only for the host's own services
         }
 

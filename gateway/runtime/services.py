@@ -176,11 +176,6 @@ class Services:
                 entries += attached.ask("backlog", attached.service.backlog, ())
         return entries
 
-    def named(self, name: str) -> Service[Any] | None:
-        """Return the service of this name."""
-        attached = self._attached.get(name)
-        return None if attached is None else attached.service
-
 
 def _offers(service: object, interface: Any) -> bool:
     if service is None:

@@ -5,21 +5,23 @@ import pytest
 from bench import costs
 from bench.rig import RigError
 from bench.rows import Plan
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from gateway.runtime.service_list import SERVICES
+from gateway.runtime.service_list import service_kinds
 
 PLAN = Plan(window_s=1.0, settle_s=0.5)
 
 
 def test_all_parts_together_have_every_driver_and_service(tmp_path):
     site = load(costs.write_site(costs.ALL, tmp_path / "gw", broker_port=1), kinds())
-    ends = (*site.links.values(), *site.documents.sources.values(), *site.documents.destinations.values())
+    documents = site.section(DocumentsSpec)
+    ends = (*site.links.values(), *documents.sources.values(), *documents.destinations.values())
     drivers = {path.parent.name for path in (costs.ROOT / "drivers").glob("*/plugin.py")}
     assert drivers - {end.driver for end in ends} == set()
     compiled = compile_site(site)
-    missing = [kind.name for kind in SERVICES if kind.section(compiled) is None]
+    missing = [kind.name for kind in service_kinds() if kind.section(compiled) is None]
     assert missing == ["cache"]  # which is measured apart: a member of a cluster has none
 
 

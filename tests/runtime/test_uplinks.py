@@ -11,6 +11,8 @@ import pytest
 
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
+from gateway.pipeline.delivery.deliveries import Deliveries
+from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.uplink import UplinkReport
 from gateway.runtime.uplinks import RunningUplink, Uplinks
 
@@ -41,20 +43,21 @@ class Site:
     def __init__(self) -> None:
         self.now_ns = 0
         self.far = {"one": Far(), "two": Far()}
-        parts: dict[str, Any] = dict.fromkeys(
-            ("supervisor", "deliveries", "hub", "commands", "filesystem", "state"), SimpleNamespace()
-        )
-        parts["deliveries"] = SimpleNamespace(lanes_of=lambda _name: [[]], of=lambda _name: [])
-        parts["supervisor"] = SimpleNamespace(launch=None)
-        parts["filesystem"], parts["state"] = None, Path()
-        parts["hub"] = SimpleNamespace(take_spared=lambda _streams: 0)
-        clock: Any = SimpleNamespace(monotonic_ns=lambda: self.now_ns)
+        host = {
+            Deliveries: SimpleNamespace(lanes_of=lambda _name: [[]], of=lambda _name: []),
+            Hub: SimpleNamespace(take_spared=lambda _streams: 0),
+        }
         none: Any = None
-        parts |= dict.fromkeys(
-            ("documents", "alarms", "analysis", "committed", "is_settled", "run_in_thread", "shadows"),
-            none,
+        ports: Any = SimpleNamespace(
+            clock=SimpleNamespace(monotonic_ns=lambda: self.now_ns),
+            supervisor=SimpleNamespace(launch=None),
+            run_in_thread=None,
+            filesystem=None,
+            state=Path(),
+            host=host.get,
+            service=lambda *_, **__: None,
         )
-        self.uplinks = Uplinks(**parts, clock=clock, fleet=none)
+        self.uplinks = Uplinks(ports, committed=none, is_settled=none)
         for name, far in self.far.items():
             self.uplinks._running[name] = RunningUplink(none, none, far)  # type: ignore[arg-type]  # a stand-in
 

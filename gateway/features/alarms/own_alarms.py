@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import Any, Final
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import Final
 
 import msgspec
 
+from gateway.api.ports import Configuration, Ports, UplinkMessages
+from gateway.change import restart_state
 from gateway.config.site import Site
-from gateway.core.alarms import ActiveFaults, Fault, ReportedAlarms
+from gateway.core.alarms import ActiveFaults, AlarmPriority, Fault, ReportedAlarms, SiteProblems
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.service import Part
+from gateway.core.service import Service
 from gateway.features.alarms.compiling import has_own_alarms
 from gateway.features.alarms.restored_alarms import Group, Key, RestoredAlarms
 from gateway.features.alarms.system_faults import (
@@ -21,7 +24,10 @@ from gateway.features.alarms.system_faults import (
     site_faults,
     unwell_components,
 )
+from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.status.model import HealthReport
+from gateway.pipeline.status.status import Status
+from gateway.pipeline.views.source import UplinkStatus
 
 CHECK_EVERY_NS: Final = 5 * NS_PER_S
 CLOCK_NS: Final = 900 * NS_PER_S  # synchronising the clock takes a while after a start
@@ -37,33 +43,62 @@ class _Seen(msgspec.Struct):
         return self.last_ns - self.since_ns >= self.fault.after_ns
 
 
-class OwnAlarms(Part):
-    """Reads the health model every few seconds."""
+class OwnAlarms(Service[object]):
+    """Reads the health model every few seconds. Every site has this service; it is idle without alarms."""
 
     def __init__(
         self,
         *,
         site: Callable[[], Site],
         report: Callable[[], HealthReport],
-        service: Callable[[str], object],
+        uplinks: Callable[[], Iterable[UplinkStatus]],
+        sites: Callable[[], SiteProblems | None],
+        start_failure: Callable[[], str | None],
         alarms: Callable[[], ReportedAlarms | None],
         clock: Clock,
     ) -> None:
-        """`service(name)` returns the status of a service."""
+        """`start_failure` is as `Configuration.start_failure`."""
         self._site: Final = site
         self._report: Final = report
-        self._service: Final = service
+        self._uplinks: Final = uplinks
+        self._sites: Final = sites
+        self._start_failure: Final = start_failure
         self._alarms: Final = alarms
         self._clock: Final = clock
+        self._reported_start: object = None
         self._seen: dict[Key, _Seen] = {}
         self._check_ns = 0
         self._restored: Final = RestoredAlarms()
 
+    async def start(self, section: object) -> None:
+        """Do nothing: all the work is in `each_second`."""
+
+    async def reload(self, section: object) -> bool:  # noqa: ARG002 - each check reads the active site
+        """As `start`."""
+        return True
+
+    async def stop(self) -> None:
+        """As `start`."""
+
     def each_second(self) -> None:
-        """Report the current faults to the engine, if a check is due."""
+        """Report the current faults to the engine."""
         now_ns, alarms = self._clock.monotonic_ns(), self._alarms()
-        if now_ns < self._check_ns or alarms is None or not has_own_alarms(self._site()):
+        if alarms is None or not has_own_alarms(self._site()):
             return
+        if now_ns >= self._check_ns:
+            self._check(alarms, now_ns)
+        self._report_start(alarms)
+
+    def _report_start(self, alarms: ReportedAlarms) -> None:
+        """Raise or clear the alarm about a failed start. This also clears the alarm of an earlier run."""
+        gateway, failure = self._site().name, self._start_failure()
+        if failure is None or self._reported_start == (alarms, gateway, failure):
+            return
+        self._reported_start = alarms, gateway, failure
+        fault = Fault(code="start failed", text=failure, priority=AlarmPriority.HIGH)
+        alarms.report(gateway, [fault] if failure else [], part=restart_state.NAME)
+
+    def _check(self, alarms: ReportedAlarms, now_ns: int) -> None:
         self._check_ns = now_ns + CHECK_EVERY_NS
         if isinstance(alarms, ActiveFaults):
             self._restored.adopt(alarms, self._site(), now_ns, raised=self._raised())
@@ -102,10 +137,27 @@ class OwnAlarms(Part):
     def _faults(self, report: HealthReport) -> Iterator[SystemFault]:
         site = self._site()
         yield from component_faults(report, site)
-        uplinks: Any = self._service("uplinks") or ()
-        yield from backlog_faults(uplinks)
-        if (sites := getattr(self._service("storage"), "sites", None)) is not None:
-            yield from site_faults(sites.own, sites.troubles)
+        yield from backlog_faults(self._uplinks())
+        if (sites := self._sites()) is not None:
+            yield from site_faults(*sites.site_problems())
         if not self._clock.is_synchronised() and site.journal.unsynchronised != "trust":
             text = "the clock is not synchronised: times of values may be wrong"
             yield SystemFault(source=site.name, code="clock", text=text, after_ns=CLOCK_NS)
+
+
+def create(ports: Ports) -> OwnAlarms:
+    """Create the service `own alarms`."""
+    return OwnAlarms(
+        site=ports.site,
+        report=ports.host(Status).model.report,
+        uplinks=ports.host(UplinkMessages).status,
+        sites=partial(ports.service, SiteProblems),
+        start_failure=ports.host(Configuration).start_failure,
+        alarms=partial(ports.service, ReportedAlarms),
+        clock=ports.site_clock,
+    )
+
+
+def settings(_compiled: Compiled) -> object:
+    """Return a constant, so that every site has the service."""
+    return True

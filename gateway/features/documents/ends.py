@@ -38,7 +38,7 @@ from gateway.features.documents.translation import Translation
 from gateway.pipeline.plan.plugins import destination_of, source_of
 
 Publish: TypeAlias = Callable[[str, bytes, bytes], Awaitable[str | None]]
-"""(uplink, topic, payload) → as `DocumentPublisher.publish_document`"""
+"""(uplink, topic, payload) → as `UplinkMessages.publish`"""
 ALWAYS_NS: Final = 1 << 62
 NO_FIELDS: Final[Mapping[str, str]] = MappingProxyType({})
 NO_MAPS: Final = frozenset[str]()
@@ -229,7 +229,7 @@ class RunningSource:
 
 
 class UplinkSource:
-    """Implements `DocumentSource`: an uplink brings its messages itself, see `Documents.accept_document`."""
+    """Implements `DocumentSource`: an uplink brings its messages itself, see `Documents.intake_of`."""
 
     trouble: Final = ""
 

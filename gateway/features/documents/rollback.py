@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 
 from gateway.aio.threads import Worker
+from gateway.change.known_trials import Trials, read_trials
 from gateway.config.document_models import DocumentsSpec
 from gateway.core.clock import Clock
 from gateway.core.document import DocumentKind
@@ -27,12 +28,11 @@ from gateway.features.documents.rerouting import Rerouting, RouteStored
 from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route, Routes
-from gateway.features.documents.routing_history import Routing, RoutingHistory, RoutingStep, Trials, step_to
+from gateway.features.documents.routing_history import Routing, RoutingHistory, RoutingStep, step_to
 from gateway.features.documents.sender import committed
 from gateway.features.documents.store import Destination, DocumentStore
 from gateway.features.documents.takeover import take_over
 from gateway.features.documents.translation import Translation
-from gateway.runtime.trials import read_trials
 
 _log = logging.getLogger("gateway.documents")
 

@@ -6,15 +6,9 @@ from collections.abc import Mapping
 
 import msgspec
 
+from gateway.change.known_trials import Trials
 from gateway.disk.record import Position
 from gateway.features.documents.renamed import Rename, find_renames
-
-
-class Trials(msgspec.Struct, frozen=True, kw_only=True):
-    """The configuration changes that matter now, by identifier."""
-
-    open: str = ""  # empty if nothing is on trial
-    rolled_back: frozenset[str] = frozenset()
 
 
 class TrialMark(msgspec.Struct, frozen=True, kw_only=True):

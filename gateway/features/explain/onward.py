@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
 
 from gateway.config.calculated import CalculatedTag, TallyTag
 from gateway.core.point import Point, Value
@@ -13,8 +12,6 @@ from gateway.pipeline.plan.bridges import routes_of
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.planners import Planners
 from gateway.pipeline.plan.words import shown
-
-SHADOW: Final = "shadow"  # the step of a tag in `sync`
 
 
 def onward(compiled: Compiled, point: Point, value: Value, quality: Quality) -> Iterator[Step]:

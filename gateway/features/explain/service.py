@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -10,16 +9,14 @@ import msgspec
 from gateway.api.ports import Configuration, Devices, Ports
 from gateway.core.driver import LinkDriver
 from gateway.core.point import Layout
-from gateway.core.way import Step
-from gateway.features.explain.onward import SHADOW
+from gateway.core.snapshot import Reading
+from gateway.core.way import StepDetails
 from gateway.features.explain.payloads import Explanation, Question
-from gateway.features.shadows.api import ShadowList, text_of
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.interventions import Intervention
 from gateway.pipeline.commands.overrides import ManualOverrides
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Reading
 from gateway.pipeline.flow.report import PointReportState
 from gateway.pipeline.translate.command import ParsedCommand
 
@@ -52,22 +49,10 @@ class ExplainService:
         found = guide.explain(question)
         if found.way == "write" or found.source == "given":
             return found
-        return msgspec.structs.replace(
-            found, steps=tuple(map(partial(self._with_desired, found.tag), found.steps))
-        )
-
-    def _with_desired(self, tag: str, step: Step) -> Step:
-        """A shadow with what is wanted, and why the device does not show it."""
-        known = self._ports.service(ShadowList) if step.name == SHADOW else None
-        if known is None:
-            return step
-        view = next(iter(known.views([tag])), None)
-        if view is None or (view.desired is None and not view.delta):
-            return step
-        wanted = " or ".join([text_of(one) for one in view.choices or (view.desired,)])
-        return msgspec.structs.replace(
-            step, how=f"{step.how}: {wanted} is wanted{f', {view.delta}' if view.delta else ''}"
-        )
+        steps = found.steps
+        for service in self._ports.services(StepDetails):
+            steps = tuple([service.detailed(found.tag, step) for step in steps])
+        return msgspec.structs.replace(found, steps=steps)
 
     def _objection(self, said: ParsedCommand) -> str:
         return self._commands.objection(said, issuer=ISSUER)

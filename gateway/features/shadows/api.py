@@ -8,7 +8,7 @@ value that was too old to be written by itself, and `value=80` chooses where sev
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol, runtime_checkable
 
@@ -64,15 +64,6 @@ class ShadowRequest(msgspec.Struct, frozen=True, kw_only=True):
     names: tuple[str, ...]
     value: Any = msgspec.UNSET
     by: str
-
-
-@runtime_checkable
-class ShadowList(Protocol):
-    """Who knows single tags."""
-
-    def views(self, names: Collection[str]) -> Sequence[ShadowView]:
-        """Of these tags, those that are shared."""
-        ...
 
 
 @runtime_checkable

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import secrets
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -27,8 +27,9 @@ from gateway.core.replica import News, State
 from gateway.core.service import ServiceHealth
 from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch, RunInThread
+from gateway.core.way import Step
 from gateway.disk.filesystem import FileSystem
-from gateway.features.shadows.api import ShadowSource, ShadowView
+from gateway.features.shadows.api import ShadowSource, text_of
 from gateway.features.shadows.cluster import ClusterExchange
 from gateway.features.shadows.config import CLUSTER, shadows_of
 from gateway.features.shadows.devices import DeviceShadows
@@ -77,7 +78,7 @@ class SyncCounts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SyncService(FlowService[SyncPlan]):
-    """Implements `Answering`, `CommandListener`, `ReceivesMessages` and `ShadowList`."""
+    """Implements `CommandListener`, `ReceivesMessages` and `StepDetails`."""
 
     def __init__(
         self,
@@ -354,9 +355,14 @@ class SyncService(FlowService[SyncPlan]):
 
     # What is said of it
 
-    def views(self, names: Collection[str]) -> Sequence[ShadowView]:
-        """As `ShadowList.views`."""
-        return self._pages.views(names)
+    def detailed(self, tag: str, step: Step) -> Step:
+        """As `StepDetails.detailed`: add the desired value, and why the device does not show it."""
+        view = next(iter(self._pages.views([tag])), None) if step.name == "shadow" else None
+        if view is None or (view.desired is None and not view.delta):
+            return step
+        wanted = " or ".join(map(text_of, view.choices or (view.desired,)))
+        delta = f", {view.delta}" if view.delta else ""
+        return msgspec.structs.replace(step, how=f"{step.how}: {wanted} is wanted{delta}")
 
     def shadow_source(self) -> ShadowSource:
         """Return the source for the routes of `/v1/shadow`."""

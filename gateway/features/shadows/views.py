@@ -78,7 +78,7 @@ class ShadowPages:
         return Shadows(tags=(*self._views(), *self._folders.views()))
 
     def views(self, names: Collection[str]) -> Sequence[ShadowView]:
-        """As `ShadowList.views`."""
+        """Return the views of those tags that are shared."""
         return list(self._views(names))
 
     def _views(self, names: Collection[str] | None = None) -> Iterator[ShadowView]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection, Sequence
 from functools import cache
-from typing import Final, Protocol, runtime_checkable
+from typing import Final
 
 import msgspec
 
@@ -13,15 +13,6 @@ from gateway.core.poison import PoisonInput, isolated
 from gateway.pipeline.flow.uplink import CommandMessage, UplinkCommands
 
 _log = logging.getLogger("gateway.uplink")
-
-
-@runtime_checkable
-class TakesMessages(Protocol):
-    """A service for which messages come."""
-
-    def hear(self, message: CommandMessage) -> None:
-        """It acknowledges the message once that may be forgotten."""
-        ...
 
 
 class BesideCommands:

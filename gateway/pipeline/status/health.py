@@ -1,4 +1,4 @@
-"""The health of what belongs to no part: the clock, certificates, and sections that are left out."""
+"""The health of what belongs to no part: the clock, certificates, and features that cannot be used."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ import logging
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from gateway.config.features import features
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.figures import duration
 from gateway.core.service import Part, ServiceHealth
 from gateway.pipeline.plan.certificates import CertificateExpiry, ending_soon
+from gateway.shipped_features import SHIPPED_FEATURES
 
 _log = logging.getLogger("gateway")
 
@@ -61,7 +63,12 @@ class ClockAndCertificates(Part):
         return ServiceHealth(warnings=tuple(self._warnings()), names_itself=True)
 
     def _warnings(self) -> Iterator[str]:
-        yield from self._site().left_out
+        left_out = self._site().left_out
+        yield from left_out
+        for name, reason in features().unusable.items():  # a shipped one may have been removed on purpose
+            is_shipped = any(package.endswith(f".{name}") for package in SHIPPED_FEATURES)
+            if not is_shipped and not any(reason in line for line in left_out):
+                yield reason
         if self._step is not None:
             by_ns, at_ns = self._step
             ago_ns = self._clock.monotonic_ns() - at_ns

@@ -32,11 +32,8 @@ LINE_FINDINGS_MAX: Final = 5
 NOTICES_MAX: Final = 10
 NOTICE_CHARACTERS_MAX: Final = 400
 _FIELDS: Final = frozenset(api.Status.__struct_fields__)
-_ORDER: Final = (
-    *("journal", "links", "servers", "uplinks", "commands", "interventions", "bridges", "cluster"),
-    *("http", "history"),
-)
-"""In which parts come in metrics and health; then all others."""
+_ORDER: Final = ("journal", "links", "servers", "uplinks", "commands", "interventions", "bridges")
+_AFTER_FIELDS: Final = ("http", "history")
 _FIRST: Final = ("links", "uplinks", "servers", "deliveries")  # in the line for `systemctl status`
 
 
@@ -181,9 +178,11 @@ class Status:
     # Parts
 
     def _in_order(self) -> Iterator[tuple[str, Part]]:
+        """Yield the parts for metrics and health: first those that have a field in `/v1/status`."""
         parts = self._parts()
-        names = [name for name in _ORDER if name in parts]
-        return ((name, parts[name]) for name in dict.fromkeys([*names, *parts]))
+        with_field = [name for name in parts if name in _FIELDS]
+        names = dict.fromkeys([*_ORDER, *with_field, *_AFTER_FIELDS, *parts])
+        return ((name, parts[name]) for name in names if name in parts)
 
     def _log_of(self, link: str) -> FrameLog | None:
         sources = [part for part in self._parts().values() if isinstance(part, FrameSource)]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -90,10 +89,15 @@ class Surroundings(Part):
         self.own = OwnAlarms(
             site=lambda: site,
             report=model.report,
-            service=lambda name: SimpleNamespace(sites=self.sites) if name == "storage" else None,
+            uplinks=tuple,
+            sites=lambda: self,
+            start_failure=lambda: None,
             alarms=lambda: self,
             clock=self,
         )
+
+    def site_problems(self) -> tuple[str, tuple[str, ...]]:
+        return self.sites.own, self.sites.troubles
 
     def components(self) -> Iterator[Component]:
         states = {"up": State.OK, "down": State.DOWN, "connecting": State.STARTING}

@@ -1,0 +1,54 @@
+"""Reads which configuration change is on trial and which were rolled back, whoever applied them."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+
+from gateway.config.features import InstalledFeature, features
+from gateway.disk.file_set import ON_TRIAL
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_directory import configuration_change
+
+_log = logging.getLogger("gateway.configuration")
+
+
+class Trials(msgspec.Struct, frozen=True, kw_only=True):
+    """The configuration changes that matter now, by identifier."""
+
+    open: str = ""  # empty if nothing is on trial
+    rolled_back: frozenset[str] = frozenset()
+
+
+def read_trials(filesystem: FileSystem, state: Path) -> Trials:
+    """Return the trials. Blocks. A record that cannot be read is logged, and counts as no trial."""
+    outcomes: dict[str, bool] = {}  # whether it was rolled back, by identifier
+    of_features = [_of_feature(feature, state) for feature in features().usable if feature.declared.trials]
+    for trials in (_of_transaction(filesystem, state), *of_features):
+        try:
+            outcomes.update(trials)
+        except Exception as error:  # noqa: BLE001 - a feature's failure must not stop the caller
+            _log.error("cannot read which change is on trial", extra={"reason": str(error)})
+    return Trials(
+        open=next((name for name, is_rolled_back in outcomes.items() if not is_rolled_back), ""),
+        rolled_back=frozenset(name for name, is_rolled_back in outcomes.items() if is_rolled_back),
+    )
+
+
+def _of_transaction(filesystem: FileSystem, state: Path) -> Iterator[tuple[str, bool]]:
+    if not configuration_change(state).parent.is_dir():
+        return
+    from gateway.change.trial_record import TrialRecord  # for sites that have had a change
+
+    record = TrialRecord(filesystem, state)
+    if (change := record.files.pending()) is not None and ON_TRIAL in change.about:
+        yield f"change {change.about['applied_ms']}", False
+    if (reverted := record.reverted()) is not None:
+        yield f"change {reverted.applied_ms}", True
+
+
+def _of_feature(feature: InstalledFeature, state: Path) -> Iterator[tuple[str, bool]]:
+    yield from feature.load(feature.declared.trials)(state)

@@ -1,0 +1,32 @@
+"""The metrics of a cluster member."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from gateway.core.metrics import Family, Sample
+from gateway.pipeline.views.source import ClusterView
+
+
+def cluster_families(cluster: ClusterView) -> Iterator[Family]:
+    """Yield the gauges that follow from a member's view."""
+    is_in = cluster.state != "stopped"
+    reached = sum(member.is_connected for member in cluster.members)
+    for name, text, value in (
+        ("up", "1 while this gateway takes part in the cluster", is_in),
+        ("leader", "1 while this gateway leads", is_in and cluster.leader == cluster.member),
+        (
+            "leader_known",
+            "1 while there is a leader; 0: nothing can be written",
+            bool(cluster.leader),
+        ),
+        ("members_reached", "Members that take part, including this one", reached),
+        ("members_spare", "How many more members may fail", cluster.survives),
+        ("keys", "Keys in the store", cluster.keys),
+        (
+            "behind_entries",
+            "Decided entries that are not applied here yet",
+            cluster.committed - cluster.applied,
+        ),
+    ):
+        yield Family(name=f"gateway_cluster_{name}", help=text, kind="gauge", samples=(Sample(value),))

@@ -1,0 +1,43 @@
+"""The settings and peers of recipients. See `Feature.probes`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from gateway.change.component_settings import ComponentSettings, digest_of, file_marks, probed
+from gateway.config.document_models import ProbeTarget
+from gateway.config.site import Site
+from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
+from gateway.features.alarms.notifications.config import NotifySpec, port_fault
+
+
+def recipients(site: Site, _state: Path, _clock: Clock) -> Iterator[tuple[str, ComponentSettings]]:
+    """Yield each recipient."""
+    notify = site.section(NotifySpec)
+    if notify is None:
+        return
+    from gateway.features.alarms.notifications.mail import check_server  # only these sites need SMTP
+
+    for name, recipient in notify.to.items():
+        digest, way, server = digest_of(dict(recipient)), recipient.ways[0], notify.server
+        settings = ComponentSettings(digest, way)
+        if recipient.mail and server is not None:
+            peer = digest_of(dict(server), file_marks(server.password_file, server.ca))
+            settings = ComponentSettings(digest_of(digest, peer), way, peer, partial(check_server, server))
+        elif recipient.webhook is not None and (fault := port_fault(recipient.webhook)):
+            settings = ComponentSettings(digest, way, digest, partial(_fail, fault))
+        elif recipient.webhook is not None:
+            url = urlsplit(recipient.webhook)
+            has_tls = url.scheme == "https"
+            port = url.port or (443 if has_tls else 80)
+            target = ProbeTarget(url.hostname or "", port, has_tls, (recipient.ca, None, None))
+            settings = probed(digest, way, target)
+        yield f"recipient/{name}", settings
+
+
+def _fail(reason: str) -> None:
+    raise GatewayError(reason)

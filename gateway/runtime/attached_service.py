@@ -1,0 +1,313 @@
+"""One service of a running gateway. Whatever it raises is logged and shown, and the others keep running."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from gateway.api.ports import Ports
+from gateway.core.batch import Batch
+from gateway.core.bounded import Level
+from gateway.core.command import Command, CommandResult
+from gateway.core.components import Component, ComponentKind, ComponentState
+from gateway.core.errors import GatewayError, InvariantError
+from gateway.core.frames import FrameLog, FrameSource
+from gateway.core.metrics import Family, check_family
+from gateway.core.ports import CommandListener
+from gateway.core.service import HEALTHY, Part, Service, ServiceHealth
+from gateway.pipeline.flow.hub import Subscriber
+from gateway.pipeline.flow.service import FlowService, Subscription
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.status.levels import families_of
+
+_log = logging.getLogger("gateway.services")
+
+T = TypeVar("T")
+
+STOP_S: Final = 4.0  # for one service to end: it is left as it is then, and the others end in order
+INSTALLED_START_S: Final = 10.0  # for the service of an installed package to start, or to apply a reload
+
+
+class ServiceKind(msgspec.Struct, frozen=True, kw_only=True):
+    """How one service attaches. Its `start` and `reload` receive what `section` returns."""
+
+    name: str  # in log, status and `/healthz`
+    section: Callable[[Compiled], Any]  # its part of a configuration; None: a site without this service
+    make: Callable[[Ports], Service[Any]]  # imports what only this service needs
+    outlives_links: bool = False  # starts before devices are read, and stops when no more values come
+    is_vital: bool = False  # the gateway does not start without it
+    comes_at_start: bool = False  # a reload neither adds nor removes it
+    reads_files: bool = False  # it is also reloaded when only a file has changed, such as a certificate
+    leftovers: tuple[str, ...] = ()  # as `ServiceEntry.leftovers`
+    installed_feature: str = ""  # its name, if the service comes from another package
+
+    def section_of(self, compiled: Compiled) -> Any:
+        """Return the section, or the exception: then the site has the service, which cannot use it."""
+        try:
+            return self.section(compiled)
+        except Exception as error:  # noqa: BLE001 - raised again by `start` or `reload`
+            return error
+
+
+class AttachedService(Part):
+    """A service and its state."""
+
+    def __init__(self, kind: ServiceKind, ports: Ports) -> None:
+        """Create the service. Raises only if it is vital."""
+        self.kind: Final = kind
+        self.service: Service[Any] | None = None  # None if it cannot be created
+        self.is_running = False
+        self._fault = ""  # why it does not run, or not with the newest configuration
+        self._section: Any = None  # that it runs with; not kept if the service itself sees what is new
+        self._is_connected = False  # a `FlowService` to the hub
+        self._failures: dict[str, str] = {}  # the last error, by what was requested
+        try:
+            self.service = kind.make(ports)
+        except Exception as error:
+            if kind.is_vital:
+                raise
+            self._fault = f"does not run: {self._report('cannot be made', error)}"
+        service: object = self.service
+        self._listener: Final = service if isinstance(service, CommandListener) else None
+
+    # Life cycle
+
+    def connect(self, section: Any) -> Sequence[Subscription]:
+        """Return what the hub has to report to the service from now on."""
+        service = self.service
+        if not isinstance(service, FlowService) or isinstance(section, Exception):
+            return ()
+        try:
+            subscriptions = list(service.connect(section))
+            if self.kind.installed_feature:
+                subscriptions = [
+                    (stream, [_GuardedSubscriber(subscriber, self) for subscriber in subscribers])
+                    for stream, subscribers in subscriptions
+                ]
+        except Exception as error:
+            if not self.kind.installed_feature:
+                raise
+            self._is_connected = False
+            self._fault = f"receives no values: {self._report('cannot subscribe to values', error)}"
+            return ()
+        self._is_connected = True
+        return subscriptions
+
+    async def start(self, section: Any) -> None:
+        """Start the service. Raises only if it is vital."""
+        if self.service is None:
+            return
+        if self._lacks_values(section):
+            self._fault = (
+                self._fault or "does not run: it is told of values from the next new configuration on"
+            )
+            return
+        try:
+            async with self._time_limit():
+                await self.service.start(_unless_failed(section))
+        except Exception as error:
+            if self.kind.is_vital:
+                raise
+            self._fault = f"does not run: {self._report('cannot start', error)}"
+        else:
+            self._runs_with(section)
+
+    async def release(self, section: Any) -> int:
+        """Have a `FlowService` end what the new section changes, and return the number of those parts."""
+        if not isinstance(self.service, FlowService) or isinstance(section, Exception):
+            return 0
+        try:
+            async with self._time_limit():
+                return await self.service.release(section)
+        except Exception as error:
+            if not self.kind.installed_feature:
+                raise
+            self._report("cannot prepare for its new configuration", error)
+            return 0
+
+    def is_outdated(self, section: Any, *, has_new_files: bool) -> bool:
+        """Return whether the running service needs a `reload`."""
+        return bool(self._fault) or section != self._section or (has_new_files and self.kind.reads_files)
+
+    async def reload(self, section: Any) -> bool:
+        """Apply a new section, and return False if some of it needs a restart."""
+        assert self.service is not None
+        if self._lacks_values(section):
+            return True
+        try:
+            async with self._time_limit():
+                is_complete = await self.service.reload(_unless_failed(section))
+        except Exception as error:  # noqa: BLE001 - the service goes on as it was, and the others reload
+            why = self._report("does not take over its new configuration", error)
+            self._fault = f"goes on as before, its new configuration is not taken over: {why}"
+            return True
+        if is_complete:
+            self._runs_with(section)
+        return is_complete
+
+    async def stop(self) -> None:
+        """Stop the service. The caller has cleared `is_running`."""
+        assert self.service is not None
+        try:
+            async with asyncio.timeout(STOP_S):
+                await self.service.stop()
+        except Exception as error:  # noqa: BLE001 - the others must still stop in order
+            self._report("does not end in order", error)
+
+    def commanded(self, command: Command, result: CommandResult) -> None:
+        """Pass a command's result on, if the service is a `CommandListener`."""
+        listener = self._listener
+        if listener is None or not self.is_running:
+            return
+        if self.kind.installed_feature:
+            self.ask("reaction to a command", lambda: listener.commanded(command, result), None)
+        else:
+            listener.commanded(command, result)
+
+    def _lacks_values(self, section: Any) -> bool:
+        is_usable = not isinstance(section, Exception)
+        return is_usable and isinstance(self.service, FlowService) and not self._is_connected
+
+    def _time_limit(self) -> asyncio.Timeout:
+        return asyncio.timeout(INSTALLED_START_S if self.kind.installed_feature else None)
+
+    def _runs_with(self, section: Any) -> None:
+        self.is_running, self._fault = True, ""
+        self._section = None if isinstance(self.service, FlowService) else section
+
+    # Part
+
+    def health(self) -> ServiceHealth:
+        """Return the service's own findings, and what the gateway knows about it."""
+        service = self.service
+        if service is None or not self.is_running:
+            return ServiceHealth(reasons=(self._fault,)) if self._fault else HEALTHY
+        health = self.ask("health", lambda: self._checked(service.health(), ServiceHealth), HEALTHY)
+        failures = [f"does not tell its {what}: {why}" for what, why in self._failures.items()]
+        faults = [*([self._fault] if self._fault else []), *failures]
+        if health.names_itself:
+            faults = [f"{self.kind.name}: {fault}" for fault in faults]
+        return msgspec.structs.replace(health, warnings=(*faults, *health.warnings))
+
+    def components(self) -> Iterable[Component]:
+        """Return the components of the service while it runs."""
+        if not self.is_running and not self._fault:
+            return (
+                Component(kind=ComponentKind.SERVICE, name=self.kind.name, state=ComponentState.STARTING),
+            )
+        if self.service is None or not self.is_running:
+            return ()
+        return self._all("components", self.service.components, Component)
+
+    def status(self) -> object:
+        """Return the service's status, or None while it does not run."""
+        service = self.service
+        if service is None or not self.is_running:
+            return None
+        if self.kind.installed_feature:  # what cannot be encoded would fail all of `/v1/status`
+            return self.ask("status", lambda: msgspec.to_builtins(service.status(), str_keys=True), None)
+        return self.ask("status", service.status, None)
+
+    def summary(self) -> str:
+        """As `Part.summary`."""
+        service = self.service
+        return (
+            "" if service is None else self.ask("summary", lambda: self._checked(service.summary(), str), "")
+        )
+
+    def levels(self) -> Iterable[Level]:
+        """As `Part.levels`."""
+        return () if self.service is None else self._all("levels", self.service.levels, Level)
+
+    def metrics(self) -> Iterable[Family]:
+        """As `Part.metrics`."""
+        return () if self.service is None else self._all("metrics", self.service.metrics, Family)
+
+    def each_second(self) -> None:
+        """As `Part.each_second`, while it runs."""
+        if self.service is not None and self.is_running:
+            self.ask("rates", self.service.each_second, None)
+
+    def frames_of(self, link: str) -> FrameLog | None:
+        """As `FrameSource.frames_of`."""
+        service: object = self.service
+        return service.frames_of(link) if isinstance(service, FrameSource) else None
+
+    # Failures
+
+    def ask(self, what: str, call: Callable[[], T], fallback: T) -> T:
+        """Return `call()`, or `fallback` if it raises. The error is a warning until a call succeeds."""
+        try:
+            result = call()
+        except Exception as error:
+            if self._is_fatal(error):
+                raise
+            why = f"{type(error).__name__}: {error}"
+            if self._failures.get(what) != why:
+                self._failures[what] = why
+                _log.error("a service fails to tell of itself", extra=self._facts(), exc_info=error)
+            return fallback
+        if self._failures:
+            self._failures.pop(what, None)
+        return result
+
+    def _all(self, what: str, call: Callable[[], Iterable[T]], expected: type[T]) -> tuple[T, ...]:
+        return self.ask(what, lambda: tuple([self._checked(item, expected) for item in call()]), ())
+
+    def _checked(self, value: T, expected: type[T]) -> T:
+        """Return the value. That of an installed package is validated, so that it cannot break a response."""
+        if not self.kind.installed_feature:
+            return value
+        if not isinstance(value, expected):
+            raise TypeError(f"found {type(value).__name__}, expected {expected.__name__}")
+        if isinstance(value, Family):
+            check_family(value)
+        elif isinstance(value, Level):
+            for family in families_of([value]):
+                check_family(family)
+        else:
+            msgspec.convert(msgspec.to_builtins(value), expected)
+        return value
+
+    def _report(self, what: str, error: Exception) -> str:
+        """Log the error, and return its description."""
+        if self._is_fatal(error):
+            raise error
+        is_known = isinstance(error, GatewayError | OSError)
+        why = str(error) if is_known and str(error) else f"{type(error).__name__}: {error}".rstrip(": ")
+        _log.error(
+            f"a service {what}", extra={**self._facts(), "reason": why}, exc_info=None if is_known else error
+        )
+        return f"feature {self.kind.installed_feature}: {why}" if self.kind.installed_feature else why
+
+    def _is_fatal(self, error: Exception) -> bool:
+        """A broken invariant stops the gateway, unless it is that of an installed package."""
+        return isinstance(error, InvariantError) and not self.kind.installed_feature
+
+    def _facts(self) -> dict[str, str]:
+        feature = self.kind.installed_feature
+        return {"service": self.kind.name, **({"feature": feature} if feature else {})}
+
+
+class _GuardedSubscriber:
+    """A subscriber of an installed package. It neither interrupts the hub nor slows down reading."""
+
+    lag: Final = 0
+    is_replaying: Final = False
+
+    def __init__(self, subscriber: Subscriber, service: AttachedService) -> None:
+        self._subscriber: Final = subscriber
+        self._service: Final = service
+
+    def offer(self, batch: Batch, stream: str) -> None:
+        self._service.ask("reaction to values", lambda: self._subscriber.offer(batch, stream), None)
+
+
+def _unless_failed(section: Any) -> Any:
+    if isinstance(section, Exception):
+        raise section
+    return section
