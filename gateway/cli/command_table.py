@@ -100,7 +100,7 @@ def _load_feature_command(name: str) -> click.Command:
     except PluginFault as fault:
         return UnavailableCommand(last_word, fault)
     if not isinstance(command, click.Command):
-        wrong = f"{where} is a {type(command).__name__}, expected a command of click"
+        wrong = f"{where} is of type {type(command).__name__}, expected a command of click"
         return UnavailableCommand(last_word, PluginFault(wrong))
     return command
 
