@@ -1,4 +1,4 @@
-"""The map of rooms holds: arrows point down, pure rooms are pure, and nothing knows where it is run."""
+"""Pure packages are pure, and nothing knows where it is run. Import rules: `test_import_rules`."""
 
 from __future__ import annotations
 
@@ -110,24 +110,6 @@ def lines_with(pattern: re.Pattern[str], paths: Iterable[Path]) -> list[str]:
     ]
 
 
-@pytest.mark.long
-def test_arrows_between_rooms_point_down() -> None:
-    done = subprocess.run(
-        [
-            sys.executable,
-            "-c",
-            "from importlinter.cli import lint_imports_command as main; main()",
-            "--no-cache",
-        ],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert re.search(r"Contracts: [1-9]\d* kept, 0 broken", done.stdout), done.stdout
-
-
 FRESH = """
 import importlib, json, os, sys
 names, third_party = json.load(sys.stdin)
@@ -213,18 +195,6 @@ def test_every_init_above_pure_code_has_only_a_docstring() -> None:
     assert [at(path, 1) for path in sorted(above) if len(tree_of(path).body) != 1] == []
 
 
-def test_drivers_never_import_each_other() -> None:
-    faults = []
-    for path in python_files("drivers"):
-        kind = path.relative_to(ROOT).parts[1]
-        faults += [
-            f"{at(path, line)} imports {name}"
-            for line, name in imports_of(path)
-            if name.startswith("drivers.") and name.split(".")[1] != kind
-        ]
-    assert not faults, "\n".join(faults)
-
-
 def test_what_people_run_by_hand_is_not_part_of_a_running_driver() -> None:
     """`tools` may import what the gateway's commands do, which a driver may not."""
     faults = [
@@ -253,17 +223,6 @@ def test_nothing_in_the_gateway_names_the_protocol_of_a_driver() -> None:
     names[kinds.index("s7")] = r"(?<![a-z])s7"  # a serial port's CS7 is none
     pattern = re.compile("|".join([*names, *SPELLED.values()]), re.IGNORECASE)
     assert lines_with(pattern, python_files("gateway")) == []
-
-
-def test_nobody_imports_an_uplink() -> None:
-    """They are plugins: found by their folder or package, and loaded where a site names them."""
-    faults = [
-        f"{at(path, line)} imports {name}"
-        for path in files_with(["uplink"], python_files("gateway", "drivers"))
-        for line, name in imports_of(path)
-        if name.startswith("gateway.uplink") and "gateway/uplink/" not in path.as_posix()
-    ]
-    assert not faults, "\n".join(faults)
 
 
 COMPILED = """
