@@ -16,7 +16,7 @@ def test_so_many_at_once_and_then_so_many_a_second() -> None:
     assert sum(rate.takes("10.0.0.7", 101.0) for _ in range(5000)) == PER_S
     for number in range(ADDRESSES_MAX + 10):
         rate.takes(f"10.1.{number // 250}.{number % 250}", 102.0)
-    assert len(rate._left) == ADDRESSES_MAX
+    assert len(rate._buckets) == ADDRESSES_MAX
 
 
 def test_who_asks_too_often_is_told_when_to_go_on(tmp_path: Path) -> None:
