@@ -34,7 +34,7 @@ class LogSearch(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         """Look at the line as it would be written."""
-        from gateway.pipeline.status.logs import words
+        from gateway.aio.logs import words
 
         line = words(record)
         if PATIENTS.search(line.encode(errors="replace")):

@@ -8,8 +8,8 @@ from collections.abc import Callable, Coroutine
 from typing import Any, NoReturn
 
 from gateway.aio.backports import correct_asyncio
+from gateway.aio.logs import set_up_logs
 from gateway.aio.loop import run
-from gateway.pipeline.status.logs import set_up_logs
 
 
 def run_process(main: Callable[[], Coroutine[Any, Any, int | None]], *, is_small: bool = False) -> NoReturn:

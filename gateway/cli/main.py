@@ -62,7 +62,7 @@ def main() -> None:
 
 
 def _complain(text: str) -> None:
-    from gateway.pipeline.status.journald import is_journal
+    from gateway.aio.journald import is_journal
 
     level = "<3>" if is_journal(2) else ""  # sd-daemon(3): an error, in red and found by `journalctl -p err`
     echo("\n".join(f"{level}{line}" for line in text.splitlines()), err=True)

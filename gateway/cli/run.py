@@ -39,11 +39,11 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
     expect_much()  # also of the modules that follow
 
     from gateway.aio.clock import SystemClock
+    from gateway.aio.logs import set_up_logs
     from gateway.aio.loop import run as run_loop
     from gateway.config.load import load
     from gateway.pipeline.plan.kinds import kinds
     from gateway.pipeline.plan.plugins import missing_drivers
-    from gateway.pipeline.status.logs import set_up_logs
     from gateway.runtime.runtime import EXIT_RESTART, Gateway
 
     set_up_logs(level=log_level.upper())

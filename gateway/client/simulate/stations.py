@@ -11,6 +11,7 @@ import msgspec
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.lines_in import on_lines
+from gateway.aio.logs import set_up_logs
 from gateway.aio.loop import run as run_loop
 from gateway.aio.process import on_stop_signal
 from gateway.aio.waiting import wait_at_most
@@ -27,7 +28,6 @@ from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.status.logs import set_up_logs
 
 HELP: Final = "set DEVICE/TAG VALUE · release DEVICE/TAG · quit"
 

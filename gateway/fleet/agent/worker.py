@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.aio.clock import SystemClock
+from gateway.aio.logs import set_up_logs
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.jobs import Fetch, Gateway, Import, Job, JobState, Verify, WriteReport, decode_job
 from gateway.fleet.agent.reporting import MACHINE, PYTHON
@@ -25,7 +26,6 @@ from gateway.fleet.source import FolderSource, Source
 from gateway.fleet.trust.layout import root_versions
 from gateway.fleet.trust.verified import Offer
 from gateway.fleet.trust.verify import begin_trust, trusted_root, verify
-from gateway.pipeline.status.logs import set_up_logs
 
 
 def do_job(job: Job, state: JobState) -> None:

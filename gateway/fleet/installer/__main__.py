@@ -7,12 +7,12 @@ import shlex
 import sys
 from pathlib import Path
 
+from gateway.aio.logs import set_up_logs
 from gateway.disk.state_directory import INSTALLED_STATE
 from gateway.fleet.errors import FleetError
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.locations import Locations
-from gateway.pipeline.status.logs import set_up_logs
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="Install the update that the agent has asked for.")

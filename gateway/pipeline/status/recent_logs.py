@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.pipeline.status.logs import words
+from gateway.aio.logs import words
 
 LINES_MAX: Final = 1000
 CHARACTERS_MAX: Final = 2000  # of one line: a trace may be long

@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from gateway.aio.crashes import CrashLoop
+from gateway.aio.logs import fields_of
 from gateway.config.site import Site
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.frames import FrameLog, FrameSource
@@ -18,7 +19,6 @@ from gateway.core.rates import Rates
 from gateway.core.service import Part
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.status.levels import families_of
-from gateway.pipeline.status.logs import fields_of
 from gateway.pipeline.status.model import HealthModel, HealthReport
 from gateway.pipeline.status.own_version import own_version
 from gateway.pipeline.status.point_board import PointBoard

@@ -13,6 +13,7 @@ import pytest
 import yaml
 import zstandard
 
+from gateway.aio.logs import JsonLines, TerminalLines, words
 from gateway.api.management.configuration_files import ConfigurationFiles
 from gateway.cli.support import write_support
 from gateway.config.load import check
@@ -24,7 +25,6 @@ from gateway.features.shadows.storage import SavedShadows, ShadowStorage
 from gateway.fleet.repository.configuration_check import ConfigurationChecker
 from gateway.fleet.repository.configurations import ConfigurationFolder
 from gateway.pipeline.plan.kinds import kinds, state_secrets
-from gateway.pipeline.status.logs import JsonLines, TerminalLines, words
 from tests.config.planted_secrets import MARKER, plant, planted, schema_fields
 from tests.dead_port import dead_port
 

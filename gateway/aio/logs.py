@@ -10,9 +10,9 @@ import sys
 from collections.abc import Iterator
 from typing import Any, Final, TextIO
 
+from gateway.aio.journald import PRIORITY, SOCKET, JournalHandler, is_journal
+from gateway.aio.log_writer import QUEUE, LineWriter
 from gateway.core.bounded import Level
-from gateway.pipeline.status.journald import PRIORITY, SOCKET, JournalHandler, is_journal
-from gateway.pipeline.status.log_writer import QUEUE, LineWriter
 
 _STANDARD: Final = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 _COLOUR: Final = {"CRITICAL": "\x1b[1;31m", "ERROR": "\x1b[31m", "WARNING": "\x1b[33m", "INFO": "\x1b[32m"}

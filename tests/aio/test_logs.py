@@ -17,8 +17,8 @@ from typing import TextIO
 
 import pytest
 
-from gateway.pipeline.status.journald import JournalHandler
-from gateway.pipeline.status.logs import TerminalLines, log_levels, set_up_logs
+from gateway.aio.journald import JournalHandler
+from gateway.aio.logs import TerminalLines, log_levels, set_up_logs
 from tests.patience import patience
 
 
@@ -190,8 +190,8 @@ class Stuck(io.StringIO):
 def test_a_stream_that_stands_still_holds_up_nobody_and_what_is_dropped_is_said(
     root: logging.Logger, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.pipeline.status.log_writer.QUEUED_BYTES_MAX", 300)
-    monkeypatch.setattr("gateway.pipeline.status.log_writer.DRAIN_S", 0.01)
+    monkeypatch.setattr("gateway.aio.log_writer.QUEUED_BYTES_MAX", 300)
+    monkeypatch.setattr("gateway.aio.log_writer.DRAIN_S", 0.01)
     stream = Stuck()
     set_up_logs(stream=stream)
     for number in range(20):
@@ -200,7 +200,7 @@ def test_a_stream_that_stands_still_holds_up_nobody_and_what_is_dropped_is_said(
     assert 0 < level.depth <= level.limit == 300
     assert 0 < level.lost < 20
     root.handlers[0].flush()  # gives up
-    monkeypatch.setattr("gateway.pipeline.status.log_writer.DRAIN_S", 10)
+    monkeypatch.setattr("gateway.aio.log_writer.DRAIN_S", 10)
     stream.goes_on.set()
     root.handlers[0].flush()
     root.warning("last")
