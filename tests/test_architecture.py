@@ -220,7 +220,7 @@ def test_nothing_in_the_gateway_names_the_protocol_of_a_driver() -> None:
     kinds = sorted({path.parent.name for path in ROOT.glob("drivers/*/plugin.py")} - WORDS)
     assert len(kinds) > 3
     names = [re.sub(r"(?<=[a-z])(?=\d)", r"[\\W_]{0,2}", kind) for kind in kinds]  # iec104, IEC 104, iec_104
-    names[kinds.index("s7")] = r"(?<![a-z])s7"  # a serial port's CS7 is none
+    names[kinds.index("s7")] = r"(?<![a-z])s7(?!04)"  # neither a serial port's CS7 nor ruff's rule S704
     pattern = re.compile("|".join([*names, *SPELLED.values()]), re.IGNORECASE)
     assert lines_with(pattern, python_files("gateway")) == []
 
