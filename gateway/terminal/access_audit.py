@@ -24,8 +24,8 @@ def written_down(state: Path, did: str, whom: str) -> Iterator[None]:
 
 
 def _write(state: Path, did: str, whom: str, why_not: str = "") -> None:
+    from gateway.disk.audit.access import TERMINAL, AccessAudit, AccessLine
     from gateway.disk.filesystem import RealFileSystem
-    from gateway.pipeline.flow.access_audit import TERMINAL, AccessAudit, AccessLine
     from gateway.pipeline.translate.payload import rfc3339
 
     now_ns = time.time_ns()

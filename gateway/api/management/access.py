@@ -27,8 +27,8 @@ from gateway.config.console import ConsoleSection
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.role import Role
+from gateway.disk.audit.access import AccessAudit
 from gateway.disk.filesystem import FileSystem
-from gateway.pipeline.flow.access_audit import AccessAudit
 
 _log = logging.getLogger("gateway.management")
 

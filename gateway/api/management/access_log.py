@@ -9,7 +9,7 @@ from gateway.aio.threads import Worker
 from gateway.api.request import Caller, Refused
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
-from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine
+from gateway.disk.audit.access import AccessAudit, AccessLine
 from gateway.pipeline.translate.payload import rfc3339
 
 _log = logging.getLogger("gateway.management")

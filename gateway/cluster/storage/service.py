@@ -49,8 +49,8 @@ from gateway.core.metrics import Family, Sample
 from gateway.core.peer_log import PeerLog
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.audit.access import AccessAudit, AccessLine
 from gateway.disk.state_directory import store_socket
-from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.translate.payload import rfc3339
 

@@ -13,13 +13,13 @@ import msgspec
 
 from gateway.api.management.job import EndedJob
 from gateway.core.errors import GatewayError
+from gateway.disk.audit.access import AccessAudit, AccessLine
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import ASIDE, JOBS, RESTORE_REQUEST, RESTORE_RESULT
 from gateway.features.backup.api import RESET, RestoreRequest
 from gateway.features.backup.as_delivered import back_to_as_delivered
 from gateway.features.backup.restore import Check, is_fixed, restore
 from gateway.features.backup.swap import finish_if_begun
-from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine
 from gateway.pipeline.translate.payload import rfc3339
 
 _log = logging.getLogger("gateway.restore")

@@ -21,8 +21,8 @@ from gateway.api.management.router import Router
 from gateway.api.request import Answer, Caller, Refused, Request
 from gateway.api.route import Route
 from gateway.config.credentials import credential_path
+from gateway.disk.audit.access import AccessAudit, AccessLine
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine
 from gateway.pipeline.plan.trial import TrialResult
 from tests.aio.memory import LoopClock
 from tests.change.stand_in import StandIn

@@ -12,7 +12,7 @@ import pytest
 from gateway.api.users import passwords
 from gateway.api.users.first_code import FirstCode
 from gateway.api.users.store import Role, UserStore
-from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine
+from gateway.disk.audit.access import AccessAudit, AccessLine
 from tests.api.management.management_rig import PASSWORD, Gate
 from tests.disk.faulty import FaultyFileSystem
 

@@ -23,8 +23,8 @@ from gateway.api.management.configuration_setup import configuration_resource
 from gateway.api.management.router import Router
 from gateway.api.request import Caller, Request
 from gateway.api.users.store import Role
+from gateway.disk.audit.access import AccessAudit
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.flow.access_audit import AccessAudit
 from gateway.pipeline.plan.trial import TrialResult, try_out
 from tests.api.roles import RIGHTS
 from tests.change.stand_in import StandIn
