@@ -20,6 +20,7 @@ from gateway.core.bounded import Level
 from gateway.core.components import JOURNAL_NAME, Component, ComponentKind, ComponentState, component_id
 from gateway.core.document_transport import UplinkIntakes
 from gateway.core.errors import LinkError, StorageError
+from gateway.core.figures import rfc3339
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout
 from gateway.core.rates import Rates, StateTimes
@@ -46,7 +47,7 @@ from gateway.pipeline.flow.uplink import (
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.uplink_plugins import is_shipped
 from gateway.pipeline.views.lines import LineList
-from gateway.pipeline.views.source import UplinkStatus, rfc3339
+from gateway.pipeline.views.source import UplinkStatus
 from gateway.runtime.foreign_uplinks import FailedUplink, GuardedUplink
 from gateway.runtime.uplink_health import assess, orphaned_components, pending_work, why_silent
 

@@ -10,13 +10,13 @@ import logging
 import math
 import secrets
 import subprocess
-import sys
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Final
 
 import msgspec
 
+from gateway.aio.children import python_command
 from gateway.aio.threads import Worker
 from gateway.api.ports import Ports, UplinkMessages
 from gateway.api.topics import UplinkTopics, to_service
@@ -25,6 +25,7 @@ from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
+from gateway.core.figures import rfc3339
 from gateway.core.history import Bucket, Page
 from gateway.core.point import Point, ValueType
 from gateway.core.service import Service
@@ -37,7 +38,6 @@ from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.views.history import HistorySource, make_question
-from gateway.pipeline.views.source import rfc3339
 
 _log = logging.getLogger("gateway.analyze")
 
@@ -277,12 +277,7 @@ class LocalAnalyst:
 
     def _run(self, series: bytes) -> bytes:
         """Blocks."""
-        command = [
-            sys.executable,
-            "-P",
-            "-m",
-            "gateway.features.forecasts.analyst",
-        ]  # and no file of this directory
+        command = python_command("-m", "gateway.features.forecasts.analyst")
         with subprocess.Popen(  # noqa: S603 - ourselves
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE
         ) as process:

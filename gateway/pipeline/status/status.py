@@ -13,6 +13,7 @@ from gateway.aio.crashes import CrashLoop
 from gateway.aio.logs import fields_of
 from gateway.config.site import Site
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.figures import rfc3339
 from gateway.core.frames import FrameLog, FrameSource
 from gateway.core.metrics import Family
 from gateway.core.rates import Rates
@@ -25,7 +26,7 @@ from gateway.pipeline.status.point_board import PointBoard
 from gateway.pipeline.status.verdicts import Verdict
 from gateway.pipeline.status.wires import Wires
 from gateway.pipeline.views import source as api
-from gateway.pipeline.views.source import Health, rfc3339
+from gateway.pipeline.views.source import Health
 
 SAMPLE_NS_MAX: Final = 6 * NS_PER_S  # just above the period of the watchdog, which usually samples first
 LINE_FINDINGS_MAX: Final = 5
