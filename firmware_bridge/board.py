@@ -10,8 +10,8 @@ from typing import Final
 from firmware_bridge.wire.cbor import Value
 from firmware_bridge.wire.errors import BUSY, NO_MEMORY, NOT_SUPPORTED, TIMED_OUT, TOO_LONG, UNKNOWN_ERROR
 from firmware_bridge.wire.session import Request, SmpSession
+from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
-from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.wire_counts import WireCounts

@@ -22,6 +22,7 @@ from drivers.modbus.wire.line_server_session import LineServerSession
 from drivers.modbus.wire.pdu_identity import OBJECT_SIZE_MAX, Identity
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import UnknownUnit
+from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint
 from gateway.aio.listener import Connection, EvictionPolicy, Listener, Medium
 from gateway.aio.listener import Limits as ListenerLimits
@@ -30,7 +31,6 @@ from gateway.aio.serial import SerialOpener
 from gateway.client.link_keys import open_tls, tls_files
 from gateway.client.served_columns import columns_by_name, stale_after
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
-from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType

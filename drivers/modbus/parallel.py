@@ -15,7 +15,7 @@ from drivers.modbus.requests import Reply
 from drivers.modbus.wire import pdu as p
 from drivers.modbus.wire.client import Answer, ClientSession, Event, Lost, Mismatched, TimedOut
 from drivers.modbus.wire.pdu import Table
-from gateway.core.backoff import Backoff
+from gateway.core.backoff import PlainBackoff
 from gateway.core.clock import Clock
 
 _log = logging.getLogger("drivers.modbus")
@@ -92,7 +92,7 @@ class AutomaticParallelism:
         self._clock: Final = clock
         self._changed = asyncio.Event()
         self._wait_s: float | None = None  # until the next trial
-        self._backoff: Final = Backoff(first_s=AGAIN_S, limit_s=AGAIN_S_MAX, has_jitter=False)
+        self._backoff: Final = PlainBackoff(first_s=AGAIN_S, limit_s=AGAIN_S_MAX)
         self._is_trying = False
         self._task: asyncio.Task[None] | None = None
 

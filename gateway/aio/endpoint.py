@@ -7,10 +7,10 @@ import enum
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.link_log import LinkLog
 from gateway.aio.pump import Owner, Pump, Traffic, explain, unsent_level
 from gateway.aio.waiting import wait_at_most
-from gateway.core.backoff import Backoff
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.components import ListenerLoad

@@ -20,13 +20,13 @@ import msgspec
 
 from gateway.aio.accepted import Connection as Connection  # noqa: PLC0414 - part of this module's interface
 from gateway.aio.accepted import Peer as Peer  # noqa: PLC0414 - as above
+from gateway.aio.backoff import Backoff
 from gateway.aio.listener_bound import CONNECTIONS as CONNECTIONS  # noqa: PLC0414 - as above
 from gateway.aio.pump import Owner, Pump, explain
 from gateway.aio.tcp import socket_address
 from gateway.aio.udp_server import DatagramServer
 from gateway.core.admission import RECEIVE_NS, ConnectionTable, Phase
 from gateway.core.admission import EvictionPolicy as EvictionPolicy  # noqa: PLC0414 - as above
-from gateway.core.backoff import Backoff
 from gateway.core.bounded import Level
 from gateway.core.client_log import ClientLog
 from gateway.core.clock import Clock

@@ -7,8 +7,8 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final, Self
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.crashes import CrashLog, current_crash_log
-from gateway.core.backoff import Backoff
 from gateway.core.errors import InvariantError
 
 _log = logging.getLogger("gateway.supervisor")

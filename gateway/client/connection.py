@@ -11,10 +11,10 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AbstractAsyncContextManager
 from typing import Final, Generic, TypeAlias, TypeVar
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import STABLE_NS, pause
 from gateway.aio.link_log import LinkLog
 from gateway.aio.pump import Traffic, explain
-from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError

@@ -6,11 +6,11 @@ import ssl
 from pathlib import Path
 from typing import Protocol
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.tls import TlsFault, TlsFiles, client_context, server_context
 from gateway.config.certificate_keys import CertificateKeys
 from gateway.config.reconnect import Reconnect
 from gateway.config.site import DeviceSpec, LinkSpec
-from gateway.core.backoff import Backoff
 from gateway.core.errors import Problem
 from gateway.core.limit import BEYOND, Limit
 from gateway.core.point import Layout

@@ -31,7 +31,7 @@ from gateway.cluster.wire.files import (
 )
 from gateway.cluster.wire.frames import Ask, Held, Look, Reply
 from gateway.cluster.wire.watch import Compacted, Course, Update
-from gateway.core.backoff import Backoff
+from gateway.core.backoff import PlainBackoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
@@ -182,7 +182,7 @@ class ClusterClient:
         if not outcome.is_done:
             return outcome.revision
         spread = SpreadFile(reference.digest, reference.size)
-        backoff = Backoff(first_s=_PAUSE_S / 10, limit_s=_FETCH_S, has_jitter=False)
+        backoff = PlainBackoff(first_s=_PAUSE_S / 10, limit_s=_FETCH_S)
         while not _done(await self._persist(lambda id_: Ask(id_, spread))).is_done:  # noqa: ASYNC110 - polls a member
             await asyncio.sleep(backoff.wait_s())
         return None

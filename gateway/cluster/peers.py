@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint, RestoredWhen
 from gateway.aio.pump import Pump, Traffic
 from gateway.aio.tcp import TcpOpener
@@ -25,7 +26,6 @@ from gateway.cluster.wire.sessions import (
     SnapshotSender,
     SnapshotTaken,
 )
-from gateway.core.backoff import Backoff
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.tasks import Launch

@@ -13,11 +13,11 @@ from typing import TypeAlias
 
 import pytest
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import Endpoint, LinkState, Reopen
 from gateway.aio.loop import loop_factory
 from gateway.aio.tcp import TcpOpener
-from gateway.core.backoff import Backoff
 from tests.aio.memory import LoopClock, Network, until
 from tests.aio.talk import Listener
 from tests.patience import patience, within

@@ -15,12 +15,12 @@ from typing import Any
 
 import pytest
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.clock import SystemClock
 from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium, Refusal
 from gateway.aio.loop import loop_factory
 from gateway.aio.pump import Owner
 from gateway.aio.tls import TlsFault, TlsFiles, client_context, server_context
-from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.core.errors import InvariantError
 from tests.aio.memory import until

@@ -19,12 +19,12 @@ import pytest
 import serial
 
 from gateway.aio import serial as port_module
+from gateway.aio.backoff import Backoff
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import Endpoint, LinkState
 from gateway.aio.loop import loop_factory
 from gateway.aio.serial import SerialOpener, explain
 from gateway.aio.serial_transport import SerialTransport
-from gateway.core.backoff import Backoff
 from gateway.core.line import SerialLine
 from tests.aio.memory import LoopClock, until
 from tests.aio.ports import Port

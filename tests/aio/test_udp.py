@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import Endpoint, LinkState, RestoredWhen
 from gateway.aio.loop import loop_factory
 from gateway.aio.udp import UdpOpener
-from gateway.core.backoff import Backoff
 from tests.aio.memory import until
 from tests.aio.talk import Listener
 

@@ -13,10 +13,10 @@ from paho.mqtt.enums import CallbackAPIVersion
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import Endpoint
 from gateway.aio.tcp import TcpOpener
-from gateway.core.backoff import Backoff
 from gateway.uplink.mqtt.wire.events import Connected, Event, Message
 from gateway.uplink.mqtt.wire.packets import Subscription
 from gateway.uplink.mqtt.wire.session import ClientSession

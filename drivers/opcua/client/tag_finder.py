@@ -18,7 +18,7 @@ from drivers.opcua.client.variable_keys import address_text, ask_about, keys_of,
 from drivers.opcua.client.variables import browse_all
 from drivers.opcua.wire.standard_ids import OBJECTS
 from gateway.aio.waiting import wait_at_most
-from gateway.core.backoff import Backoff
+from gateway.core.backoff import PlainBackoff
 from gateway.core.driver import TakeTags
 from gateway.core.errors import GatewayError
 
@@ -49,7 +49,7 @@ class TagFinder:
 
     async def run(self, session: ServerSession) -> None:
         """Look now, and whenever it is asked for. What goes wrong costs the connection nothing."""
-        backoff = Backoff(first_s=RETRY_S, limit_s=RETRY_MAX_S, has_jitter=False)
+        backoff = PlainBackoff(first_s=RETRY_S, limit_s=RETRY_MAX_S)
         while self._devices and self.take_tags is not None:
             self._is_asked.clear()
             for device, model in self._devices:

@@ -12,9 +12,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, TypeAlias
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.cancellation import CancelledAfterStoring
 from gateway.aio.threads import Worker
-from gateway.core.backoff import Backoff
 from gateway.core.document_transport import ConfirmationFollows, HoldQueue, OrderKeys
 from gateway.core.errors import LinkError, RemoteProtocolError, StorageError, StorageFull
 from gateway.core.ports import Receipt

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import grpc
 
-from gateway.core.backoff import Backoff
+from gateway.aio.backoff import Backoff
 from gateway.fleet.generated.news_service_pb2 import DESCRIPTOR, WatchRequest, WatchResponse
 from gateway.fleet.locations import Locations
 from gateway.fleet.settings import Address

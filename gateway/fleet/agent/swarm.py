@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.backoff import Backoff
+from gateway.core.backoff import PlainBackoff
 from gateway.fleet.agent.web import StallLimits, WebClient
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Piece
@@ -125,7 +125,7 @@ class Swarm:
         patience = self._patience
         give_up_s = time.monotonic() + patience.soon_s + piece.size_bytes / patience.line_bytes_per_s_min
         data, client = bytearray(), self._clients[holder]
-        backoff = Backoff(first_s=_LOOKS_S[0], limit_s=_LOOKS_S[1], has_jitter=False)
+        backoff = PlainBackoff(first_s=_LOOKS_S[0], limit_s=_LOOKS_S[1])
         while True:
             try:
                 reply = client.download(

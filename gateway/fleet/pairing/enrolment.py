@@ -14,8 +14,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp
-from gateway.core.backoff import Backoff
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.identity import Identity, Member

@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec.structs import replace
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.blocking_call import BlockingCall
-from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.features.alarms.notifications.mail import NotSent
 from gateway.features.alarms.notifications.webhook import post_with_key

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
 from gateway.aio.tcp import TcpOpener
-from gateway.core.backoff import Backoff
 from gateway.core.clock import Clock
 from gateway.core.command import Arrival
 from gateway.core.driver import LinkState

@@ -82,9 +82,7 @@ def test_stat_says_who_waits_for_what(state: Path) -> None:
     assert f"1 large objects with {figures.size(len(SCAN))}" in said
     size = len(SECRET)
     assert f"  for archive: 2 wait, {5 + size} B (as last saved)" in said
-    assert (
-        f"  for lab: 2 wait, {size + len(SCAN)} bytes; held: the laboratory is moving (as last saved)" in said
-    )
+    assert f"  for lab: 2 wait, {size + len(SCAN)} B; held: the laboratory is moving (as last saved)" in said
 
 
 @pytest.mark.parametrize("words", [("documents", "."), ("dump", "journal/documents")])

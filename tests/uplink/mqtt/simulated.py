@@ -8,8 +8,8 @@ import contextlib
 import struct
 from collections import deque
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint, RestoredWhen
-from gateway.core.backoff import Backoff
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.flow.outbox import Entry

@@ -8,8 +8,8 @@ from collections import deque
 from collections.abc import Iterable
 from itertools import count
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.endpoint import Endpoint, RestoredWhen
-from gateway.core.backoff import Backoff
 from gateway.core.batch import Batch, Cause
 from gateway.core.point import Layout, Point, ValueType
 from gateway.pipeline.flow.outbox import Entry

@@ -15,7 +15,7 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.entries import MEMBERS
 from gateway.cluster.storage.objects.chunk_files import digest_of
 from gateway.cluster.storage.shared_keys import SharedKey
-from gateway.core.backoff import Backoff
+from gateway.core.backoff import PlainBackoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageFull
 
@@ -56,7 +56,7 @@ class ChunkHolder:
         self._key: Final = key
         self._clock: Final = clock
         self._away_until_ns = 0
-        self._backoff: Final = Backoff(first_s=AWAY_S, limit_s=AWAY_S_MAX, has_jitter=False)
+        self._backoff: Final = PlainBackoff(first_s=AWAY_S, limit_s=AWAY_S_MAX)
         self.away_since_ns = 0  # 0: it answers
         if record.certificate:
             credentials = grpc.ssl_channel_credentials(record.certificate.encode())

@@ -17,7 +17,7 @@ from gateway.cluster.storage.sites.config import site_name
 from gateway.cluster.storage.sites.link import SiteLink
 from gateway.cluster.storage.sites.ports import Figures, Handler, SiteRequest, SiteSilent, Urgency
 from gateway.cluster.storage.sites.wire.frames import Hello
-from gateway.core.backoff import Backoff
+from gateway.core.backoff import PlainBackoff
 from gateway.core.clock import Clock
 
 _log = logging.getLogger("gateway.sites")
@@ -183,7 +183,7 @@ class Lines:
         """Connect again and again, and go back to a better line once it works."""
         if self._own > neighbour.name:
             await asyncio.sleep(YIELD_S)
-        backoff = Backoff(first_s=AGAIN_S, limit_s=AGAIN_S_MAX, has_jitter=False)
+        backoff = PlainBackoff(first_s=AGAIN_S, limit_s=AGAIN_S_MAX)
         while True:
             link = neighbour.link
             better = self._better(neighbour)

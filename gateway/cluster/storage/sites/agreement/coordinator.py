@@ -56,7 +56,7 @@ from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRefused, SiteSilent
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
-from gateway.core.backoff import Backoff
+from gateway.core.backoff import PlainBackoff
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
@@ -129,7 +129,7 @@ class Coordinator:
             return
         now_s, copy, operation = asyncio.get_running_loop().time, self._store.copy, asked.operation
         until_s, seen = now_s() + LOCKED_S, Seen()
-        backoff = Backoff(first_s=PAUSE_S, limit_s=PAUSE_S_MAX, has_jitter=False)
+        backoff = PlainBackoff(first_s=PAUSE_S, limit_s=PAUSE_S_MAX)
         while copy.get(WRITES + name) is not None:
             begun_s = now_s()
             try:
