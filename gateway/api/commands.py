@@ -81,6 +81,7 @@ class CommandResource:
         )
         return (
             route(method="GET", path="/commands", handle=self._show, summary="The result of a command."),
+            route(method="GET", path="/commands/", handle=self._show, summary="The same."),
             route(method="POST", path="/commands/{target*}", handle=self._execute, summary="Set a tag."),
             Fallback(PATH, self._explain),
         )

@@ -190,7 +190,8 @@ class HttpConnection(asyncio.Protocol):
                     return
                 if (evicted := self._table.validate(self, time.monotonic_ns())) is not None:
                     evicted.close()
-                self._expect_body(request)
+                if not self._expect_body(request):
+                    return
             elif event is Event.BODY:
                 if self._upload is not None:
                     self._take_piece(self._upload, self._http.take_body())
@@ -214,7 +215,8 @@ class HttpConnection(asyncio.Protocol):
         if self._is_held and self._transport is not None:
             self._transport.pause_reading()
 
-    def _expect_body(self, head: RequestHead) -> None:
+    def _expect_body(self, head: RequestHead) -> bool:
+        """Prepare for the body. Return False if it is an upload that is refused."""
         limit, is_upload = 0, False
         if head.method != "GET" or not _BODY_FIELDS.isdisjoint(head.headers):
             with contextlib.suppress(ValueError):  # `_reply` reports a bad target
@@ -224,11 +226,12 @@ class HttpConnection(asyncio.Protocol):
             upload = self._router.begin_upload(request)
             if isinstance(upload, Answer):
                 self._give_up(upload)
-                return
+                return False
             self._upload = upload
         self._body.begin(FORM_BYTES_MAX if self._is_control else limit)
         if self._body.limit and self._http.expects_continue and self._transport:
             self._transport.write(self._http.send_continue())
+        return True
 
     def _request(self, head: RequestHead, body: bytes = b"") -> Request:
         """Raises `ValueError` for a target that is not a path."""

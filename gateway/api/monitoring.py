@@ -116,6 +116,18 @@ class StatusResource:
         return future
 
 
+class _QueryFuture(asyncio.Future[Answer]):
+    """Ends the query as soon as it is cancelled. A done callback could come after the worker has closed."""
+
+    give_up: Callable[[], None]
+
+    def cancel(self, msg: object = None) -> bool:
+        is_cancelled = super().cancel(msg)
+        if is_cancelled:
+            self.give_up()
+        return is_cancelled
+
+
 def history_routes(
     source: HistorySource, worker: Worker, time_zone: Callable[[], str | None]
 ) -> tuple[Route, ...]:
@@ -126,7 +138,7 @@ def history_routes(
             question = question_of(request.form(), source.wall_ns(), time_zone())
         except QuestionError as error:
             raise Refused(400, str(error)) from None
-        future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+        future = _QueryFuture()
         give_up = source.ask(
             question,
             done=lambda page: _encode_in_thread(worker, partial(answer_of, question, page), future),
@@ -135,7 +147,7 @@ def history_routes(
         if give_up is None:
             reason = "enough questions about the past are at work, try again"
             raise Refused(503, reason, headers=(("Retry-After", "1"),))
-        future.add_done_callback(lambda _: give_up() if future.cancelled() else None)
+        future.give_up = give_up
         return future
 
     route = Route(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import re
 from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
 from typing import Any
@@ -36,6 +37,12 @@ http: {listen: "127.0.0.1:0"}
 """
 LISTENERS = {API: Listener.API | Listener.APPLICATION, V1: Listener.V1}
 FLAGS = ("for_locked", "for_displays", "reads_documents")
+RELEASED_MODELS = {  # each shares its class name with another model
+    "Difference",
+    "FileView",
+    "gateway.management.applications.NewSecret",
+    "gateway.management.configuration_secrets.NewSecret",
+}
 
 
 @contextlib.asynccontextmanager
@@ -120,7 +127,10 @@ def test_outside_routes_are_described_and_faults_are_warnings(
 
     async def main() -> None:
         async with running(tmp_path) as (gateway, _, management):
-            paths = json.loads((await management.answer(Ask(1, "GET", "/openapi.json"))).body)["paths"]
+            body = (await management.answer(Ask(1, "GET", "/openapi.json"))).body
+            paths, models = json.loads(body)["paths"], json.loads(body)["components"]["schemas"].keys()
+            assert models >= RELEASED_MODELS
+            assert set(re.findall(r'"#/components/schemas/([^"]+)"', body.decode())) <= models
             assert {"/api/v1/hello", "/api/v1/alarms"} <= paths.keys()
             assert "/api/v1/odd" not in paths
             for path, code in {

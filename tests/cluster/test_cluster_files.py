@@ -173,3 +173,15 @@ def test_one_that_becomes_too_large_or_breaks_off_leaves_nothing(
         assert list(store.keys) == ["text"]
 
     served(tmp_path, scenario)
+
+
+def test_a_refused_upload_without_a_body_gets_one_response(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def scenario(_store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(head("PUT", "", "Content-Length: 0"))
+        assert (await answer(reader))[0] == 400
+        assert await reader.read() == b""
+
+    served(tmp_path, scenario)
+    assert not [record for record in caplog.records if record.exc_info]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import ClassVar, Literal
 
 import msgspec
 
@@ -60,6 +60,8 @@ class CheckPassed(msgspec.Struct, frozen=True, kw_only=True):
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):
     """What would change."""
+
+    openapi_name: ClassVar[str] = "Difference"
 
     files: tuple[FileDiff, ...]
     faults: tuple[Fault, ...]  # with any it is not taken over

@@ -6,7 +6,7 @@ import os
 import secrets
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import ClassVar, Final
 
 import msgspec
 
@@ -31,6 +31,8 @@ CHANGED_BYTES_MAX: Final = (
 
 class FileView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One file in a list."""
+
+    openapi_name: ClassVar[str] = "FileView"
 
     name: str
     size: int

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
-from typing import Final, Literal
+from typing import ClassVar, Final, Literal
 
 import msgspec
 
@@ -30,6 +30,8 @@ class SecretView(msgspec.Struct, frozen=True, kw_only=True):
 
 class NewSecret(msgspec.Struct, frozen=True, kw_only=True):
     """A password, token or key."""
+
+    openapi_name: ClassVar[str] = "gateway.management.configuration_secrets.NewSecret"
 
     value: str
 

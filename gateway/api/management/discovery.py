@@ -219,7 +219,7 @@ class DiscoveryResource:
 
 
 async def _ask_for_discovery() -> Discovery:
-    command = python_command("-m", "gateway.api.management.discovery_options", niceness=15)
+    command = python_command("-m", "gateway.cli.discovery_options", niceness=15)
     child = await run_child(command, stderr=None)
     if child.returncode:
         raise Refused(503, "the tools of the drivers cannot be listed: the log of the gateway has the reason")

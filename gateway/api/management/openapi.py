@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
@@ -34,7 +35,7 @@ def document(routes: Iterable[Route], *, version: str) -> dict[str, Any]:
         for kind in (route.query, route.body, route.gives, route.refuses_with, *(route.messages or ())):
             if kind is not None:
                 types[kind] = None
-    schemas, components = msgspec.json.schema_components(types, ref_template=_TEMPLATE)
+    schemas, components = _schemas(types)
     of_type = dict(zip(types, schemas, strict=True))
     paths: dict[str, dict[str, Any]] = {}
     for route in routes:
@@ -74,6 +75,24 @@ def merged(body: bytes, routes: Iterable[Route]) -> bytes:
         whole["paths"].setdefault(path, {}).update(operations)
     whole["components"]["schemas"] |= own["components"]["schemas"]
     return msgspec.json.encode(whole)
+
+
+def _schemas(types: Iterable[Any]) -> tuple[list[Any], dict[str, Any]]:
+    """Return the schema of each type, and the models that they refer to.
+
+    If two models have the same name, msgspec adds their modules. A model whose name is released pins it
+    with the class variable `openapi_name`, so that it stays when a module moves or a feature is added.
+    """
+    schemas, components = msgspec.json.schema_components(types, ref_template=_TEMPLATE)
+    text, names = msgspec.json.encode([schemas, list(components.values())]).decode(), []
+    for name in components:
+        module, _, class_name = name.rpartition(".")
+        pinned = getattr(getattr(sys.modules.get(module), class_name, None), "openapi_name", name)
+        if pinned != name:
+            text = text.replace(f'"{_TEMPLATE.format(name=name)}"', f'"{_TEMPLATE.format(name=pinned)}"')
+        names.append(pinned)
+    renamed, models = msgspec.json.decode(text)
+    return renamed, dict(zip(names, models, strict=True))
 
 
 def _operation(route: Route, of_type: Mapping[Any, Any], components: Mapping[str, Any]) -> dict[str, Any]:

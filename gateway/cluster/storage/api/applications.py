@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, ClassVar, Final, TypeAlias
 from urllib.parse import quote
 
 import msgspec
@@ -65,6 +65,8 @@ class ApplicationChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
 
 class NewSecret(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """For how long the old one holds too; 0: it ends at once, and the tokens with it."""
+
+    openapi_name: ClassVar[str] = "gateway.management.applications.NewSecret"
 
     keep_old_s: Annotated[int, msgspec.Meta(ge=0, le=90 * 86_400)] = 86_400
 
