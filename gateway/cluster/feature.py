@@ -23,6 +23,11 @@ FEATURE: Final = Feature(
         "/api/v1/applications": "storage.api.routes:console_routes",
         "/api/v1/sites": "storage.api.routes:console_routes",
     },
+    access_settings=(
+        *(f"cluster.{key}" for key in ("ca", "key_file", "secret_file", "public_file")),
+        *(f"sites.{key}" for key in ("ca", "key_file")),
+        *(f"storage.{key}" for key in ("tls", "engine", "etcd", "nats")),  # they hold the applications
+    ),
     pages=("pages:PAGES",),
     commands={
         "app": CliCommand("cli.applications:app", "several gateways"),

@@ -115,6 +115,9 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     # `async (state: Path, *, created_by: str, by: str) -> None` revokes the credentials that were created by
     # a user who is no longer an administrator, or with that user's API token. It raises `GatewayError`.
     revoke: str = ""
+    # The keys that decide who gets access, such as `"fleet.server.readers"`. In the console, only an
+    # administrator may change them or the files that they name.
+    access_settings: tuple[str, ...] = ()
     commands: Mapping[str, CliCommand] = {}  # by name; "journal replay" adds a subcommand to another group
     command_hooks: str = ""  # a subclass of `gateway.terminal.hooks.CommandHooks`
     # `(config: Path, state: Path) -> None`, by the name of a file in the state directory. While that file

@@ -16,6 +16,7 @@ FEATURE: Final = Feature(
         "/v1/updates": "installer_requests:routes",
     },
     revoke="server.token_revocation:revoke",
+    access_settings=("fleet.remote_support", "fleet.server.readers", "fleet.server.repository"),
     pages=("pages:PAGES",),
     files=Files(
         secrets={

@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 import json
 import re
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
 from typing import Any
@@ -27,6 +29,7 @@ from gateway.console.request_bodies import OPEN_ROUTES
 from gateway.console.tag_routes import TagRoutes
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
+from gateway.shipped_features import SHIPPED_FEATURES
 from tests.api.roles import RIGHTS, TABLE
 from tests.patience import patience
 
@@ -154,3 +157,48 @@ def test_outside_routes_are_described_and_faults_are_warnings(
 
     asyncio.run(main())
     assert [vars(record)["feature"] for record in caplog.records if "describe" in record.msg] == ["odd"]
+
+
+MONITORING = """
+import asyncio, pathlib, sys
+from gateway.aio.clock import SystemClock
+from gateway.api.http_service import HttpService
+from gateway.config.load import load
+from gateway.pipeline.plan.kinds import kinds
+from gateway.runtime.runtime import Gateway
+
+async def main(config):
+    gateway = Gateway(config, state=config.parent / "state", clock=SystemClock())
+    task = asyncio.create_task(gateway.run(load(config, kinds())))
+    while not (gateway._is_started or task.done()):
+        await asyncio.sleep(0.005)
+    [http] = gateway.services.find(HttpService)
+    for paths in ("/healthz /livez /metrics /v1/status /v1/points", "/v1/shadow"):
+        before = set(sys.modules)
+        for path in paths.split():
+            reader, writer = await asyncio.open_connection(*http._server.address)
+            writer.write(f"GET {path} HTTP/1.0\\r\\n\\r\\n".encode())
+            assert (await reader.read()).split()[1] == (b"404" if "shadow" in path else b"200")
+            writer.close()
+        print(*sorted(name for name in sys.modules.keys() - before if name.startswith("gateway.")))
+    print(*sys.modules)
+    gateway._stop.set()
+    await task
+
+asyncio.run(main(pathlib.Path(sys.argv[1])))
+"""
+
+
+@pytest.mark.long
+def test_monitoring_imports_neither_features_nor_the_management_api(tmp_path: Path) -> None:
+    config = tmp_path / "gateway.yaml"
+    config.write_text(SITE)
+    output = subprocess.check_output(
+        [sys.executable, "-c", MONITORING, config], text=True, timeout=patience(60)
+    )
+    by_monitoring, by_shadow, everything = map(str.split, output.splitlines())
+    assert not [
+        name for name in by_monitoring if name.startswith(("gateway.api.management", *SHIPPED_FEATURES))
+    ]
+    assert "gateway.features.shadows.api" in by_shadow
+    assert not {"gateway.api.management.resources", "gateway.features.alarms.api"} & set(everything)

@@ -15,6 +15,7 @@ import msgspec
 
 from gateway.config.credentials import FOLDER, credential_name, credential_path
 from gateway.config.faults import Collector
+from gateway.config.features import features
 from gateway.config.files import read_files
 from gateway.config.inventory import file_keys
 from gateway.config.kinds import Kinds
@@ -30,11 +31,6 @@ _SETTINGS: Final = (
     ("console", "openid"),
     ("http", "commands"),
     *(("console", key) for key in ("tls", "lock", "session")),
-    *(("cluster", key) for key in ("ca", "key_file", "secret_file", "public_file")),
-    *(("sites", key) for key in ("ca", "key_file")),
-    *(("storage", key) for key in ("tls", "engine", "etcd", "nats")),  # they hold the applications
-    ("fleet", "remote_support"),
-    *(("fleet", "server", key) for key in ("readers", "repository")),
 )
 _SERVER_KEYS: Final = frozenset(  # of server links, and of document sources that listen
     {"ca", "roles", "anonymous", "certificates", "security", "authority"}
@@ -145,8 +141,14 @@ def _find(root: Mapping, key: Key) -> Node | None:
     return node
 
 
+def _settings_of_features() -> Iterator[Key]:
+    for feature in features().usable:
+        yield from (tuple(key.split(".")) for key in feature.declared.access_settings)
+    yield from ((section,) for section in features().unusable_sections)  # any of its keys may be one
+
+
 def _settings(root: Mapping) -> Iterator[tuple[Key, Node]]:
-    for key in _SETTINGS:
+    for key in (*_SETTINGS, *_settings_of_features()):
         if (node := _find(root, key)) is not None:
             yield key, node
     for section in (("links",), ("documents", "sources")):

@@ -8,12 +8,15 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from gateway.api.management.router import Router
+from gateway.api.request import APPLICATION, Caller, Listener, Request
 from gateway.core.errors import GatewayError
 from gateway.core.history import Bucket, Page
 from gateway.core.point import Point, ValueType
+from gateway.core.role import Role
 from gateway.core.snapshot import Reading
 from gateway.features.forecasts import service as analyze
-from gateway.features.forecasts.api import SeriesQuestion, routes
+from gateway.features.forecasts.api import SERIES_PATH, SeriesQuestion, routes
 from gateway.features.forecasts.config import AnalyzeSection
 from gateway.features.forecasts.service import Analysis
 from gateway.pipeline.flow.uplink import CommandMessage
@@ -191,6 +194,26 @@ def advise_on(site, values, choices=()):
         )
 
     return asyncio.run(go())
+
+
+def test_only_applications_can_ask_about_a_series():
+    async def go():
+        site = Site([1.0] * 30)
+        await site.analysis.start(site.section)
+        router = Router(routes(ports_with(site.analysis)))
+        body = msgspec.json.encode(
+            SeriesQuestion(name="a", unit="s", every_s=60, values=[2.0] * 30, choices=[], within_s=60)
+        )
+        application = Caller(name="sites", role=Role.VIEWER, kind=APPLICATION)
+        request = Request(
+            caller=application, method="POST", path=SERIES_PATH, listener=Listener.APPLICATION, body=body
+        )
+        assert msgspec.json.decode((await router.answer(request)).body)["value"] == 2.0
+        administrator = Caller(name="anna", role=Role.ADMINISTRATOR)
+        request = msgspec.structs.replace(request, caller=administrator, listener=Listener.API)
+        assert (await router.answer(request)).code == 404
+
+    asyncio.run(go())
 
 
 def test_policies_get_the_choice_of_an_analyst_far_away():
