@@ -10,7 +10,7 @@ import contextlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, BinaryIO
 
 from gateway.disk.filesystem import RealFileSystem
 
@@ -30,7 +30,7 @@ def write_private(path: Path, data: bytes) -> None:
 
 
 @contextlib.contextmanager
-def replacing(path: Path, draft: IO[bytes], *, sync_directory: bool = True) -> Iterator[IO[bytes]]:
+def replacing(path: Path, draft: BinaryIO, *, sync_directory: bool = True) -> Iterator[BinaryIO]:
     """Replace `path` atomically with what the block writes to `draft`, a file opened by name beside it.
 
     The draft is closed in any case, and removed on failure. Without `sync_directory`, a power cut may still

@@ -53,7 +53,11 @@ class DocumentAudit:
 
     async def open(self) -> None:
         """Raises `StorageError`."""
-        await self._run_in_thread(self._series.open)
+
+        def open_series() -> None:
+            self._series.open()
+
+        await self._run_in_thread(open_series)
 
     async def write(
         self,
