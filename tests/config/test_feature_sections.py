@@ -15,6 +15,7 @@ from gateway.config.schema import schema
 from gateway.pipeline.plan.compiled import compile_site, says_the_same
 from gateway.pipeline.plan.dead_ends import dead_ends
 from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.signal_list import HEADS, signal_list
 from tests.config.kinds import kinds as few_kinds
 from tests.config.loading import HEAD, errors, written
 from tests.feature_packages import on_path, write_package
@@ -40,6 +41,7 @@ MODELS = """
 
     PLANNER = Planner(plan=lambda compiled: [compiled.site.section(HttpSection).text])
     REFUSING = Planner(errors=lambda site: ["no greeting today"])
+    BAD_REPORTS = Planner(warnings=fail, columns=fail)
     BAD_PLAN, BAD_ERRORS = Planner(plan=fail), Planner(errors=fail)
 """
 PLANT = """\
@@ -170,6 +172,17 @@ def test_the_section_of_a_failing_feature_is_left_out(tmp_path, caplog, declared
     assert reason in line
     assert warnings == [line] == [record.reason for record in caplog.records]
     assert (compiled.site.specs, compiled.plans, "greeting" in compiled.site.sections) == ({}, {}, False)
+
+
+def test_a_feature_whose_reports_fail_is_named_and_still_runs(tmp_path, caplog):
+    written(tmp_path, f"{HEAD}greeting:\n")
+    with greeting(tmp_path, parts="compile='config:BAD_REPORTS'"):
+        compiled = compile_site(load(tmp_path, few_kinds()))
+        [warning] = compiled.site.located(dead_ends(compiled))
+        assert signal_list(compiled.site).heads == HEADS
+    assert "feature greeting fails: KeyError: 'lost'" in warning
+    assert "feature greeting fails: KeyError: 'lost'" in caplog.text
+    assert "greeting" in compiled.site.specs
 
 
 def test_alarms_of_tags_are_named_when_their_feature_is_missing(tmp_path, without):

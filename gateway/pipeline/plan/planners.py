@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -63,7 +64,7 @@ class Planners:
         """Return the errors that the features find."""
         lines: list[str] = []
         for feature, planner in list(self._planners.values()):
-            with self._guarded(feature):
+            with _guarded(feature, partial(self._drop, feature)):
                 lines += planner.errors(self._site) if planner.errors else ()
         return lines
 
@@ -71,24 +72,25 @@ class Planners:
         """Return the plans, by the name of the feature."""
         plans: dict[str, object] = {}
         for feature, planner in list(self._planners.values()):
-            with self._guarded(feature):
+            with _guarded(feature, partial(self._drop, feature)):
                 if planner.plan and (plan := planner.plan(compiled)) is not None:
                     plans[feature.name] = plan
         return plans
 
     def warnings(self, plans: Mapping[str, object]) -> list[Problem]:
-        """Return the features' warnings."""
+        """Return the features' warnings, and one for each feature that fails to find them."""
         problems: list[Problem] = []
-        for feature, planner in list(self._planners.values()):
-            with self._guarded(feature):
-                problems += planner.warnings(self._site, plans.get(feature.name)) if planner.warnings else ()
+        for feature, planner in self._planners.values():
+            with _guarded(feature, lambda reason: problems.append(_failure(reason, "its warnings are"))):
+                if planner.warnings:
+                    problems.extend(planner.warnings(self._site, plans.get(feature.name)))
         return problems
 
     def columns(self) -> dict[str, Mapping[str, str]]:
-        """Return the features' columns for the signal list."""
+        """Return the features' columns for the signal list. A failure is logged."""
         columns: dict[str, Mapping[str, str]] = {}
-        for feature, planner in list(self._planners.values()):
-            with self._guarded(feature):
+        for feature, planner in self._planners.values():
+            with _guarded(feature, lambda reason: _log.warning("columns are left out: %s", reason)):
                 columns |= planner.columns(self._site) if planner.columns else {}
         return columns
 
@@ -98,23 +100,28 @@ class Planners:
             return self._site
         return self._site.leaving_out(self._failed_keys, self._site.located(self.failures))
 
-    @contextmanager
-    def _guarded(self, feature: InstalledFeature) -> Iterator[None]:
-        try:
-            yield
-        except Exception as error:
-            if is_shipped(feature):
-                raise
-            _log.debug("a feature cannot compile", extra={"feature": feature.name}, exc_info=True)
-            del self._planners[feature.name]
-            self._drop(feature, failure_of(feature, error))
-
     def _drop(self, feature: InstalledFeature, reason: str) -> None:
+        self._planners.pop(feature.name, None)
         keys = [key for key in feature.declared.sections if key in self._site.sections]
         self._failed_keys.update(keys)
         self.failures.extend(Problem((key,), *left_out_words(key, reason)) for key in keys)
         if not keys:
-            self.failures.append(Problem((), f"that {reason}", "a feature that works: its plan is left out"))
+            self.failures.append(_failure(reason, "its plan is"))
+
+
+@contextmanager
+def _guarded(feature: InstalledFeature, on_failure: Callable[[str], None]) -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        if is_shipped(feature):
+            raise
+        _log.debug("a feature's planner fails", extra={"feature": feature.name}, exc_info=True)
+        on_failure(failure_of(feature, error))
+
+
+def _failure(reason: str, missing: str) -> Problem:
+    return Problem((), f"that {reason}", f"a feature that works: {missing} left out")
 
 
 def _planner_of(feature: InstalledFeature) -> Planner:

@@ -19,8 +19,8 @@ from gateway.config.secret_marks import Secret, SecretEntries
 from gateway.config.slow_lines import DayHours
 from gateway.config.tree import Mapping as MappingNode
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text
-from gateway.config.webhook_template import template_problems
 from gateway.core.errors import Problem
+from gateway.features.alarms.notifications.template_check import template_problems
 
 _ADDRESS: Final = re.compile(r"[^@\s<>,;:\"]+@[^@\s<>,;:\"]+")
 _DAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")

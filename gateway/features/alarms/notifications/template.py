@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
-from gateway.config.webhook_template import PLACEHOLDER, TOKEN
 from gateway.features.alarms.notifications.config import Recipient
+from gateway.features.alarms.notifications.template_check import PLACEHOLDER, TOKEN
 from gateway.features.alarms.notifications.text import plain
 
 _WORD_BYTES: Final = 45  # the most that fits into an encoded word of 75 characters; RFC 2047 §2

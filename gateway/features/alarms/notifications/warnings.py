@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit
 
-from gateway.config.webhook_template import TOKEN
 from gateway.core.errors import Problem
 from gateway.features.alarms.notifications.config import MailServer, NotifySpec, Recipient, port_fault
 from gateway.features.alarms.notifications.coverage import Coverage
+from gateway.features.alarms.notifications.template_check import TOKEN
 
 _IMPLICIT_TLS_PORT: Final = 465  # RFC 8314 §7.3
 _STARTTLS_PORTS: Final = (25, 587)
