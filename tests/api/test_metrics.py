@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import re
-import subprocess
-import sys
 
 import msgspec
 from prometheus_client.parser import text_string_to_metric_families
 
 from gateway.api.metrics import Exposition, families_of
+from gateway.cluster.metrics import cluster_families
 from gateway.pipeline.views.source import BudgetStatus, ClusterView, JournalStatus, MemberView
 from tests.api.fake_source import FakeSource, plant_status
+from tests.loaded_modules import assert_not_loaded, modules_loaded_by
 
 
 def scrape(source: FakeSource) -> dict[tuple[str, tuple[tuple[str, str], ...]], float]:
@@ -25,12 +25,8 @@ def scrape(source: FakeSource) -> dict[tuple[str, tuple[tuple[str, str], ...]], 
 
 
 def test_the_library_is_not_loaded_before_somebody_scrapes() -> None:
-    program = (
-        "import sys, gateway.runtime.runtime, gateway.api.host_routes;"
-        " print('prometheus_client' in sys.modules)"
-    )
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
-    assert done.stdout == "False\n"
+    loaded = modules_loaded_by("import gateway.runtime.runtime, gateway.api.host_routes")
+    assert_not_loaded(["prometheus_client"], loaded)
 
 
 def test_the_status_is_there() -> None:
@@ -141,7 +137,7 @@ def test_a_cluster_is_measured_where_there_is_one() -> None:
         survives=1,
         members=(member,),
     )
-    families = families_of(plant_status(cluster=view))
+    families = cluster_families(view)
     found = {family.name: family.samples[0].value for family in families if family.samples}
     assert found["gateway_cluster_up"] == found["gateway_cluster_leader_known"] == 1
     assert found["gateway_cluster_leader"] == 0

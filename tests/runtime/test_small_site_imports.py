@@ -2,18 +2,58 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
+import socket
+from pathlib import Path
+
+from gateway.shipped_features import SHIPPED_FEATURES
+from tests.loaded_modules import assert_not_loaded, modules_loaded_by
 
 ON_DEMAND = {
     "difflib", "gzip", "serial", "gateway.aio.listener", "gateway.aio.udp", "gateway.features.explain.guide",
     "gateway.pipeline.translate.plan_influx", "gateway.pipeline.translate.plan_senml",
     "gateway.pipeline.translate.plan_template",
 }  # fmt: skip
+NEEDED_OF_FEATURES = {
+    # Tags and drivers have alarms without a section, and every site has the service `own alarms`.
+    *(
+        f"gateway.features.alarms.{name}"
+        for name in ("compiling", "own_alarms", "restored_alarms", "system_faults")
+    ),
+    # Every site has the service `analyze`.
+    *(f"gateway.features.forecasts.{name}" for name in ("api", "config", "service")),
+}
+SITE = """
+version: 1
+gateway: {name: gw}
+http: {listen: "127.0.0.1:0"}
+links: {plc: {driver: modbus, host: "127.0.0.1:%(port)d"}}
+devices: {pump: {link: plc, unit: 1, tags: {speed: {at: "hr:0", type: uint16}}}}
+uplinks: {cloud: {kind: mqtt, url: "mqtt://127.0.0.1:%(port)d"}}
+publish: [{uplink: cloud, topic: "plant/{device}"}]
+"""
+START_AND_STOP = """
+import asyncio, sys
+from pathlib import Path
+import gateway.cli.main
+from gateway.aio.clock import SystemClock
+from gateway.config.load import load
+from gateway.pipeline.plan.kinds import kinds
+from gateway.runtime.runtime import Gateway
+
+async def main(folder):
+    gateway = Gateway(folder, state=folder / "state", clock=SystemClock(), loaded=lambda: gateway.stop())
+    assert await gateway.run(load(folder, kinds())) == 0
+
+asyncio.run(main(Path(sys.argv[1])))
+"""
 
 
-def test_optional_modules_are_imported_on_demand() -> None:
-    needed = "gateway.cli.main, gateway.runtime.runtime, drivers.modbus.assemble, gateway.uplink.mqtt.uplink"
-    code = f"import sys, {needed}; print(*sys.modules)"
-    modules = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout
-    assert not ON_DEMAND.intersection(modules.split())
+def test_a_small_site_loads_only_what_it_needs(tmp_path: Path) -> None:
+    with socket.socket() as unused:  # bound, so that no other test can listen on it
+        unused.bind(("127.0.0.1", 0))
+        (tmp_path / "gateway.yaml").write_text(SITE % {"port": unused.getsockname()[1]})
+        loaded = modules_loaded_by(START_AND_STOP, tmp_path)
+    assert {"drivers.modbus.assemble", "gateway.uplink.mqtt.uplink"} <= loaded
+    assert_not_loaded(ON_DEMAND, loaded)
+    of_features = {name for name in loaded if name.startswith(tuple(f"{name}." for name in SHIPPED_FEATURES))}
+    assert of_features == {f"{package}.feature" for package in SHIPPED_FEATURES} | NEEDED_OF_FEATURES

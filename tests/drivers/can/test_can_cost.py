@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.loaded_modules import assert_not_loaded
+
 PROGRAM = """
 import json, sys, threading
 from pathlib import Path
@@ -52,7 +54,5 @@ def test_a_network_interface_needs_neither_python_can_nor_cantools(tmp_path: Pat
     names, threads = loaded(tmp_path, f"{link}\ndevices: {{d: {{link: b, tags: {{t: {{at: A.S}}}}}}}}")
     assert "drivers.can.driver" in names
     assert not {name for name in names if not name.startswith("drivers.")}
-    assert not {
-        name for name in names if name.startswith(("drivers.can.canopen.protocol", "drivers.can.tools"))
-    }
+    assert_not_loaded(["drivers.can.canopen.protocol", "drivers.can.tools"], names)
     assert threads == 1

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import errno
-import subprocess
-import sys
 from pathlib import Path
 
 import msgspec
@@ -21,6 +19,7 @@ from gateway.features.alarms.plan import AlarmPlan
 from tests.api.v1_rig import ports_with, router_of, send
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.features.alarms.alarm_rig import PUBLISH, SITE, STATE, Room, compiled
+from tests.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded_by
 from tests.virtual_time import run
 
 
@@ -294,14 +293,8 @@ def test_a_damaged_file_is_told_and_the_list_begins_anew(tmp_path: Path) -> None
 
 def test_a_site_without_alarms_does_not_load_their_engine(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text("version: 1\ngateway: {name: gw}\n")
-    program = (
-        "import sys; from pathlib import Path; import gateway.runtime.runtime;"
-        "from gateway.config.load import load; from gateway.pipeline.plan.compiled import compile_site;"
-        "from gateway.pipeline.plan.kinds import kinds; compile_site(load(Path(sys.argv[1]), kinds()));"
-        "print([name for name in sys.modules if name.startswith('gateway.alarms')])"
-    )
-    command = [sys.executable, "-c", program, str(tmp_path)]
-    assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "[]\n"
+    engine = [f"gateway.features.alarms.{name}" for name in ("plan", "service", "register", "notifications")]
+    assert_not_loaded(engine, modules_loaded_by(COMPILE_SITE, tmp_path))
 
 
 def test_a_device_that_never_answered_since_the_start_is_silent(tmp_path: Path) -> None:

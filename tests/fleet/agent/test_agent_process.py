@@ -37,6 +37,7 @@ from gateway.fleet.window_waiver import is_granted
 from tests.fleet import coordinated_fleet
 from tests.fleet.agent.support import JoinedGateway, WebServer, answer, cut_after, noise
 from tests.fleet.repositories import SignedRepository
+from tests.loaded_modules import assert_not_loaded, modules_loaded_by
 from tests.patience import within
 from tests.system.waiting import until
 
@@ -161,9 +162,8 @@ def test_a_stick_that_is_being_read_when_the_settings_change_is_imported(
 
 
 def test_the_agent_loads_nothing_large() -> None:
-    code = "import sys, gateway.fleet.agent.__main__; print(*{name.split('.')[0] for name in sys.modules})"
-    loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout
-    assert not {"pydantic", "tuf", "cryptography", "pycurl", "grpc", "zstandard", "yaml"} & {*loaded.split()}
+    large = ["pydantic", "tuf", "cryptography", "pycurl", "grpc", "zstandard", "yaml"]
+    assert_not_loaded(large, modules_loaded_by("import gateway.fleet.agent.__main__"))
 
 
 @pytest.mark.long

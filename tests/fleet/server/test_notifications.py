@@ -8,7 +8,6 @@ import http.server
 import json
 import ssl
 import subprocess
-import sys
 import threading
 from collections.abc import Iterator
 from contextlib import aclosing, closing, suppress
@@ -23,6 +22,7 @@ from gateway.fleet.rollout import Policy
 from gateway.fleet.server import service, webhooks
 from gateway.fleet.settings import Address, WebhookSettings
 from tests.fleet.server.servers import TICK_S, RunningServer, ShiftedClock
+from tests.loaded_modules import assert_not_loaded, modules_loaded_by
 from tests.patience import patience
 from tests.peers import require
 from tests.system.waiting import LOOPBACK, ROOT, Background, until
@@ -205,8 +205,5 @@ def test_grpcurl_reads_the_stream_with_a_certificate_and_not_without(tmp_path: P
 
 @pytest.mark.long
 def test_the_server_loads_only_what_its_settings_need() -> None:
-    program = "import sys, gateway.fleet.server.main, gateway.fleet.server.process; print(*sys.modules)"
-    done = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, check=True, cwd=ROOT
-    )
-    assert not {"grpc", "tuf", "pydantic", "gateway.cluster.client", "smtplib"} & set(done.stdout.split())
+    loaded = modules_loaded_by("import gateway.fleet.server.main, gateway.fleet.server.process")
+    assert_not_loaded(["grpc", "tuf", "pydantic", "gateway.cluster.client", "smtplib"], loaded)

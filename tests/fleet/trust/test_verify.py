@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -17,6 +15,7 @@ from gateway.fleet.source import FolderSource
 from gateway.fleet.trust.verify import begin_trust, trusted_root
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.trust.gateways import DAY_MS, METER, TODAY_MS, TrustingGateway, date_ms
+from tests.loaded_modules import assert_not_loaded, modules_loaded_by
 
 
 class CountingSource(FolderSource):
@@ -190,6 +189,5 @@ def test_a_gateway_that_has_not_joined_is_told_so(tmp_path):
 
 
 def test_the_server_and_the_agent_load_no_tuf():
-    modules = "gateway.fleet.repository.published, gateway.fleet.trust.verify"
-    program = f"import sys, {modules}; sys.exit('tuf' in sys.modules)"
-    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
+    loaded = modules_loaded_by("import gateway.fleet.repository.published, gateway.fleet.trust.verify")
+    assert_not_loaded(["tuf"], loaded)

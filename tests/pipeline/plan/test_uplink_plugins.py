@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import subprocess
-import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from importlib.metadata import EntryPoint
@@ -25,6 +23,7 @@ from gateway.pipeline.plan.uplink_plugins import uplink_faults
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
 from tests.dead_port import dead_port
+from tests.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded_by
 from tests.patience import patience
 
 PACKAGE = "tests.uplink_package"
@@ -192,13 +191,6 @@ def test_a_package_does_not_take_the_place_of_the_gateways_own_uplink() -> None:
 
 
 def test_a_site_loads_only_the_uplinks_that_it_names() -> None:
-    code = (
-        "import sys; from pathlib import Path; from gateway.pipeline.plan.compiled import compile_site; "
-        "from gateway.pipeline.plan.kinds import kinds; from gateway.config.load import load; "
-        "compile_site(load(Path('configs/demo'), kinds())); "
-        "print(sorted({n.split('.')[2] for n in sys.modules if n.startswith('gateway.uplink.')}))"
-    )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    assert "sparkplug" not in done.stdout
-    assert "mqtt" in done.stdout
+    loaded = modules_loaded_by(COMPILE_SITE, "configs/demo")
+    assert_not_loaded(["gateway.uplink.sparkplug"], loaded)
+    assert "gateway.uplink.mqtt" in loaded

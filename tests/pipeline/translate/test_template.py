@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from typing import Any
 
 import pytest
@@ -20,6 +18,7 @@ from gateway.pipeline.translate.plan import Plan, compile_rule
 from gateway.pipeline.translate.rule import RuleSpec
 from gateway.pipeline.translate.template_text import OUTPUT_CHARACTERS_MAX, TemplateError, compile_text
 from tests.declared_limits import reaches
+from tests.loaded_modules import assert_not_loaded, modules_loaded_by
 
 LAYOUT = Layout(
     device="p1",
@@ -162,5 +161,4 @@ def test_any_text_is_a_template_or_a_fault(pieces: list[str]) -> None:
 
 
 def test_jinja_is_loaded_where_a_template_is() -> None:
-    code = "import sys, gateway.pipeline.translate.translator; sys.exit('jinja2' in sys.modules)"
-    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+    assert_not_loaded(["jinja2"], modules_loaded_by("import gateway.pipeline.translate.translator"))

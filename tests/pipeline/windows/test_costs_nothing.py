@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import gc
-import subprocess
-import sys
 import tracemalloc
 from pathlib import Path
 
@@ -15,17 +13,8 @@ from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.engine import TimeWindows
+from tests.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded_by
 
-PROGRAM = """
-import sys
-import gateway.runtime.runtime
-from pathlib import Path
-from gateway.config.load import load
-from gateway.pipeline.plan.compiled import compile_site
-from gateway.pipeline.plan.kinds import kinds
-compile_site(load(Path(sys.argv[1]), kinds()))
-print(sorted(name for name in sys.modules if name.startswith("gateway.") and "windows" in name))
-"""
 SITE = """
 version: 1
 gateway: {name: gw}
@@ -34,15 +23,15 @@ devices: {pump: {link: plc, unit: 1, tags: {a: {at: "hr:0", type: uint16}, b: {e
 """
 
 
-def loaded(directory: Path, more: str) -> str:
+def loaded(directory: Path, more: str) -> set[str]:
     (directory / "gateway.yaml").write_text(SITE % more)
-    command = [sys.executable, "-c", PROGRAM, str(directory)]
-    return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
+    return modules_loaded_by(COMPILE_SITE, directory)
 
 
 def test_it_loads_nothing(tmp_path: Path) -> None:
-    assert loaded(tmp_path, "") == "[]"
-    assert "gateway.pipeline.windows.plan" in loaded(tmp_path, "}, c: {expr: max(a), every: 1h")
+    windows = [f"gateway.{package}.windows" for package in ("config", "pipeline", "pipeline.plan")]
+    assert_not_loaded(windows, loaded(tmp_path, ""))
+    assert loaded(tmp_path, "}, c: {expr: max(a), every: 1h").issuperset(windows)
 
 
 def test_devices_of_a_template_share_what_their_tags_say(tmp_path: Path) -> None:
