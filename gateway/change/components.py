@@ -10,8 +10,7 @@ from gateway.change.clients import shut_out
 from gateway.change.findings import Finding, first_few, subject_of
 from gateway.change.snapshot import (
     CONSOLE,
-    FLEET_PROXY,
-    FLEET_SERVER,
+    PATH,
     ComponentSnapshot,
     GatewaySnapshot,
     Reach,
@@ -44,11 +43,12 @@ class ComponentComparison:
                 faults = [self._fault(successor, old) for successor in successors]
                 if fault := (all(faults) and faults[0]) or self._client_fault(old, successors):
                     yield Finding(subjects, f"{subjects[0]} {fault}")
+        had_path = any(key.startswith(PATH) for key in self._before.components)
         for key in self._added if self._before.components else ():
             new = self._now.components[key]
             if subject_of(key) in waived:
                 continue
-            if key == FLEET_PROXY and new.reach is Reach.FAILED and FLEET_SERVER in self._before.components:
+            if _is_proxy(key) and new.reach is Reach.FAILED and had_path:
                 yield Finding((subject_of(key),), f"{subject_of(key)} fails: {new.reach_error}")
             elif _kind_of(key) == "task":
                 yield Finding((subject_of(key),), f"{subject_of(key)} crashes: {new.reason}")
@@ -109,7 +109,7 @@ class ComponentComparison:
     def _path_fault(self, key: str, old: ComponentSnapshot, new: ComponentSnapshot) -> str:
         """A peer that goes down while its settings stay the same is not the fault of the change."""
         is_lost = new.reach is Reach.FAILED and not self._progress.get(key)
-        if is_lost and (old.reach is Reach.REACHED or key == FLEET_PROXY) and _has_changed(old, new):
+        if is_lost and (old.reach is Reach.REACHED or _is_proxy(key)) and _has_changed(old, new):
             return f"{'fails' if _kind_of(key) == 'path' else 'cannot be reached'}: {new.reach_error}"
         return ""
 
@@ -138,6 +138,10 @@ class ComponentComparison:
 
 def _kind_of(key: str) -> str:
     return key.partition("/")[0]
+
+
+def _is_proxy(key: str) -> bool:
+    return key.startswith(PATH) and key.endswith("proxy")
 
 
 def _has_changed(old: ComponentSnapshot, new: ComponentSnapshot) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
@@ -11,8 +11,7 @@ from gateway.core.components import Entrance
 
 SNAPSHOT_PATH: Final = "/v1/snapshot"  # GET ?probe=PROBING, on the control socket
 CONSOLE: Final = "server/console"
-FLEET_SERVER: Final = "path/to the fleet server"
-FLEET_PROXY: Final = "path/to the fleet's proxy"
+PATH: Final = "path/"  # ids of components that are only probed; those of proxies end in "proxy"
 
 
 class Probing(enum.StrEnum):
@@ -30,6 +29,14 @@ class Reach(enum.StrEnum):
     PENDING = "pending"
     REACHED = "reached"
     FAILED = "failed"
+
+
+class GroupMember(Protocol):
+    """A service that makes this gateway one of several. A change must not cost it the others."""
+
+    def absence(self) -> str:
+        """Return which members are away, or an empty string."""
+        ...
 
 
 class UplinkSnapshot(msgspec.Struct, frozen=True, kw_only=True):

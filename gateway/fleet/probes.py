@@ -6,14 +6,18 @@ import contextlib
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from gateway.change.component_settings import ComponentSettings, digest_of, file_marks, probed
-from gateway.change.snapshot import FLEET_PROXY, FLEET_SERVER
+from gateway.change.snapshot import PATH
 from gateway.config.document_models import ProbeTarget
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.fleet.locations import Locations
+
+FLEET_SERVER: Final = f"{PATH}to the fleet server"
+FLEET_PROXY: Final = f"{PATH}to the fleet's proxy"
 
 
 def paths(site: Site, state: Path, clock: Clock) -> Iterator[tuple[str, ComponentSettings]]:

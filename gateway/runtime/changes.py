@@ -10,7 +10,6 @@ from gateway.aio.threads import Worker
 from gateway.api.ports import Configuration, Ports
 from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.disk.state_directory import journal_home
-from gateway.pipeline.status.status import Status
 
 if TYPE_CHECKING:
     from gateway.change.transaction import Transaction
@@ -37,16 +36,7 @@ class Changes:
     def _snapshots(self) -> Snapshots:
         from gateway.runtime.snapshots import Snapshots
 
-        ports = self._ports
-        return Snapshots(
-            status=ports.host(Status),
-            site=ports.site,
-            is_settled=self._is_settled,
-            state=ports.state,
-            clock=ports.clock,
-            launch=ports.supervisor.launch,
-            run_in_thread=self._loading.run,
-        )
+        return Snapshots(self._ports, is_settled=self._is_settled, run_in_thread=self._loading.run)
 
     @cached_property
     def transaction(self) -> Transaction:

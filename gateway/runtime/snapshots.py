@@ -5,18 +5,16 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable
 from functools import partial
-from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
 import msgspec
 
+from gateway.api.ports import Ports
 from gateway.change.component_settings import ComponentSettings, component_settings
 from gateway.change.from_status import StatusExcerpt, snapshot_of
 from gateway.change.probes import Probes
-from gateway.change.snapshot import ComponentSnapshot, GatewaySnapshot, Probing, Reach
-from gateway.config.site import Site
-from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.tasks import Launch
+from gateway.change.snapshot import PATH, ComponentSnapshot, GatewaySnapshot, GroupMember, Probing, Reach
+from gateway.core.clock import NS_PER_S
 from gateway.pipeline.status.status import Status
 from gateway.pipeline.status.verdicts import Verdict
 
@@ -35,25 +33,16 @@ class _RunInThread(Protocol):
 class Snapshots:
     """Work that grows with the number of tags runs on a thread."""
 
-    def __init__(
-        self,
-        *,
-        status: Status,
-        site: Callable[[], Site],
-        is_settled: Callable[[], bool],
-        state: Path,
-        clock: Clock,
-        launch: Launch,
-        run_in_thread: _RunInThread,
-    ) -> None:
+    def __init__(self, ports: Ports, *, is_settled: Callable[[], bool], run_in_thread: _RunInThread) -> None:
         """`is_settled` returns False during the start and during a reload."""
-        self._status: Final = status
-        self._site: Final = site
+        self._ports: Final = ports
+        self._status: Final = ports.host(Status)
+        self._site: Final = ports.site
         self._is_settled: Final = is_settled
-        self._state: Final = state
-        self._clock: Final = clock
+        self._state: Final = ports.state
+        self._clock: Final = ports.clock
         self._run_in_thread: Final = run_in_thread
-        self._probes: Final = Probes(clock, launch)
+        self._probes: Final = Probes(ports.clock, ports.supervisor.launch)
 
     async def take(self, probing: Probing) -> GatewaySnapshot:
         """Return the gateway's current state."""
@@ -63,15 +52,17 @@ class Snapshots:
         results = await self._probes.results(checks, probing)
         verdicts = {verdict.facts.id: verdict for verdict in self._status.model.report().verdicts}
         components, now_ns = {}, self._clock.monotonic_ns()
-        for key in [*verdicts, *[key for key in settings if key.startswith("path/")]]:
+        for key in [*verdicts, *[key for key in settings if key.startswith(PATH)]]:
             known = settings.get(key, _UNKNOWN)
             components[key] = _component(verdicts.get(key), known, results.get(known.peer), now_ns)
         if not (was_settled and self._is_settled() and site is self._site()):
             components[_RELOAD] = ComponentSnapshot(state="starting")
         status, tags = msgspec.json.encode(self._status.status()), self._status.good_tags()
         excerpt = msgspec.json.decode(status, type=StatusExcerpt)
+        member = self._ports.service(GroupMember)
+        absence = None if member is None else member.absence()
         return await self._run_in_thread(
-            lambda: snapshot_of(excerpt, pid=os.getpid(), tags=tags(), components=components)
+            lambda: snapshot_of(excerpt, pid=os.getpid(), tags=tags(), components=components, absence=absence)
         )
 
 

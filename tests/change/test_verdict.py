@@ -8,11 +8,8 @@ import msgspec
 import pytest
 
 from gateway.change.baseline import Baseline
-from gateway.change.from_status import StatusExcerpt, snapshot_of
 from gateway.change.snapshot import (
     CONSOLE,
-    FLEET_PROXY,
-    FLEET_SERVER,
     ComponentSnapshot,
     DeviceSnapshot,
     GatewaySnapshot,
@@ -21,6 +18,8 @@ from gateway.change.snapshot import (
 from gateway.change.trial import Outcome, Trial, Verdict
 from gateway.core.client_log import RECENT_NS, ClientLog
 from gateway.core.components import Entrance
+from gateway.fleet.installer.earlier_release import EarlierStatus, earlier_snapshot
+from gateway.fleet.probes import FLEET_PROXY, FLEET_SERVER
 
 SCADA = "10.0.0.5"
 
@@ -202,7 +201,7 @@ def test_documents_of_an_earlier_release_are_judged_by_its_status() -> None:
             "health": {"reasons": []},
             "services": {"documents": {"destinations": [lab]}, "other": [1]},
         }
-        return snapshot_of(msgspec.convert(status, StatusExcerpt), pid=1, tags={})
+        return earlier_snapshot(msgspec.convert(status, EarlierStatus), pid=1, tags={})
 
     before, after = earlier(reason="", waiting=0), earlier(reason="connection refused", waiting=2)
     assert judged(before, after).fault == "destination lab fails: connection refused"

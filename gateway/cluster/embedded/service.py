@@ -12,6 +12,7 @@ from gateway.aio.pump import Pump
 from gateway.aio.supervisor import Supervisor
 from gateway.api.ports import Configuration, Ports
 from gateway.api.request import Refused
+from gateway.cluster.absence import describe_absence
 from gateway.cluster.api import Applied, ChangesView, ClusterRequest, Interest, KeysView, KeyView
 from gateway.cluster.asked_writes import COMMANDS
 from gateway.cluster.config import ClusterSection
@@ -226,6 +227,10 @@ class EmbeddedMember(Service[ClusterSection]):
     def status(self) -> ClusterView:
         """For `/v1/status`."""
         return self.view()
+
+    def absence(self) -> str:
+        """As `GroupMember.absence`."""
+        return describe_absence(self.view())
 
     def metrics(self) -> Iterable[Family]:
         """Return the member's state as gauges."""

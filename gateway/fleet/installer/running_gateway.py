@@ -19,11 +19,11 @@ from gateway.aio.control_socket import SOCKET, process_behind
 from gateway.aio.exchange import Exchange
 from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.api.request import ErrorBody
-from gateway.change.from_status import StatusExcerpt, snapshot_of
 from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot, Probing
 from gateway.core.firmware import FirmwareState
 from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.errors import FleetError
+from gateway.fleet.installer.earlier_release import EarlierStatus, earlier_snapshot
 from gateway.fleet.local_socket import Question
 from gateway.fleet.locations import Locations
 from gateway.fleet.update_api import FIRMWARE_PATH, RESTART_PATH
@@ -74,9 +74,9 @@ class RunningGateway:
             snapshot = self._ask("GET", f"{SNAPSHOT_PATH}?probe={probing}", GatewaySnapshot)
         except NoSuchRoute:
             points = self._ask("GET", "/v1/points", _Points).points
-            status = self._ask("GET", "/v1/status", StatusExcerpt)
+            status = self._ask("GET", "/v1/status", EarlierStatus)
             tags = {point.name: point.quality.startswith("good") for point in points}
-            return snapshot_of(status, pid=self._pid, tags=tags)
+            return earlier_snapshot(status, pid=self._pid, tags=tags)
         return msgspec.structs.replace(snapshot, pid=self._pid)  # as the kernel reports it
 
     def agent_pid(self) -> int | None:
@@ -106,7 +106,7 @@ class RunningGateway:
     def reload(self) -> None:
         """Have it read its configuration again. One that does not answer is started anew."""
         try:
-            self._ask("GET", "/v1/status", StatusExcerpt)
+            self._ask("GET", "/v1/status", EarlierStatus)
             os.kill(self._pid, signal.SIGHUP)
         except (NoAnswer, ProcessLookupError):
             self.restart()
