@@ -38,4 +38,5 @@ def assert_not_loaded(names: Collection[str], loaded: Collection[str]) -> None:
             assert (path / "__init__.py").exists() or path.with_suffix(".py").exists(), f"there is no {name}"
         else:
             assert find_spec(name) is not None, f"there is no {name}"
-    assert not [name for name in names if name in loaded]
+    unwanted = [name for name in names if name in loaded]
+    assert not unwanted, f"loaded: {unwanted}"

@@ -43,9 +43,9 @@ class Budgets:
         state: Path,
         run_in_thread: RunInThread,
         launch: Launch,
-        alarms: Callable[[], object],
+        alarms: Callable[[], ReportedAlarms | None],
     ) -> None:
-        """`alarms()`: as in `Uplinks`."""
+        """`alarms()` returns None for a site without alarms."""
         self._clock: Final = clock
         self._file: Final = BudgetFile(filesystem, state)
         self._run_in_thread: Final = run_in_thread
@@ -151,7 +151,7 @@ class Budgets:
         elif not meter.is_short:
             self._short.discard(name)
         alarms = self._alarms()
-        if isinstance(alarms, ReportedAlarms):
+        if alarms is not None:
             text = f"more than {ALARM_AT:.0%} of the data budget is used"
             fault = Fault(code="budget", text=text, priority=AlarmPriority.HIGH)
             alarms.report(uplink_source(name), [fault] if meter.is_short else [])
