@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from gateway.core.clock import Clock
+from gateway.core.figures import rfc3339
 from gateway.core.frames import Frame, FrameLog
 from gateway.pipeline.views import source as api
 
@@ -57,7 +58,7 @@ class Wires:
             frames=[
                 api.FrameView(
                     number=frame.number,
-                    time=api.rfc3339(wall_ns - (now_ns - frame.at_ns)),
+                    time=rfc3339(wall_ns - (now_ns - frame.at_ns)),
                     way=frame.way,
                     hex=frame.hex,
                     text=frame.text,
