@@ -16,6 +16,7 @@ from gateway.aio.tcp import socket_address
 from gateway.aio.tls import TlsFault, TlsFiles, client_context
 from gateway.change.snapshot import Probing, Reach
 from gateway.config.document_models import ProbeTarget
+from gateway.core.backoff import PlainBackoff
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import GatewayError
 from gateway.core.tasks import Launch
@@ -37,7 +38,7 @@ class _Probe:
         self.result: tuple[Reach, str] = Reach.PENDING, ""
         self.idle: Final = asyncio.Event()
         self.idle.set()
-        self.retry_s = RETRY_S_FIRST
+        self.backoff: Final = PlainBackoff(first_s=RETRY_S_FIRST, limit_s=RETRY_S_LAST)
         self.due_ns = 0
 
     def _error(self) -> str:
@@ -82,8 +83,9 @@ class Probes:
                     error = await probe.call.result()
         finally:
             probe.result = Reach.FAILED if error else Reach.REACHED, error
-            probe.due_ns = self._clock.monotonic_ns() + probe.retry_s * NS_PER_S
-            probe.retry_s = min(2 * probe.retry_s, RETRY_S_LAST) if error else RETRY_S_FIRST
+            probe.due_ns = self._clock.monotonic_ns() + round(probe.backoff.wait_s() * NS_PER_S)
+            if not error:
+                probe.backoff.reset()
             probe.idle.set()
 
 
