@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from gateway.aio.crashes import CrashLog
+from gateway.aio.process import on_stop_signal
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.api.ports import Configuration, Devices, Ports, UplinkMessages
@@ -143,8 +144,7 @@ class Gateway:
         loop = asyncio.get_running_loop()
         self._wire(self.compiled, audit)
         self._store.report_orphans(self._core.deliveries.leaving_rules())
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, self.stop)
+        on_stop_signal(self.stop)
         loop.add_signal_handler(signal.SIGHUP, self._reloader.request)
         failure: GatewayError | None = None
         try:
