@@ -1,0 +1,54 @@
+"""Mechanisms that are easy to get wrong are written once, and the rest of the source uses them."""
+
+from __future__ import annotations
+
+import re
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+import gateway
+
+ROOT = Path(gateway.__file__).parents[1]
+LAUNCHER = "gateway/fleet/releases/launcher.py"  # runs without the package, so it imports none of it
+
+# A pattern, and the files that may match it. The first is the shared module; the others give their reason.
+MECHANISMS = {
+    r"sys\.executable": (
+        "gateway/aio/children.py",
+        "gateway/cli/run.py",  # replaces itself with the very command line that started it
+        "gateway/cli/support.py",  # prints the path
+        "gateway/config/installing.py",  # prints the path
+        "gateway/features/backup/machine.py",  # checks that the gateway's user may run it
+        "gateway/fleet/installer/machine.py",  # chooses among the interpreters of the releases
+    ),
+    r"create_subprocess_": (
+        "gateway/aio/children.py",
+        "drivers/dicom/process.py",  # the child outlives the call that starts it
+        "gateway/api/management/jobs.py",  # a request kills the child's whole process group
+    ),
+    r"os\.f(?:data)?sync": (
+        "gateway/disk/durable.py",
+        "gateway/disk/filesystem.py",  # the same for code whose disk tests can simulate
+        LAUNCHER,
+    ),
+    r"signal\.SIGTERM\b.*\n.*add_signal_handler": ("gateway/aio/process.py",),
+    r"[}*]\.jsonl\"": ("gateway/disk/audit/series.py", "gateway/disk/audit/reading.py"),
+}
+
+
+@cache
+def sources() -> dict[str, str]:
+    return {
+        str(path.relative_to(ROOT)): path.read_text()
+        for package in ("gateway", "drivers", "firmware_bridge")
+        for path in (ROOT / package).rglob("*.py")
+    }
+
+
+@pytest.mark.parametrize("pattern", MECHANISMS)
+def test_only_the_shared_module_has_the_mechanism(pattern: str) -> None:
+    allowed = MECHANISMS[pattern]
+    users = {name for name, text in sources().items() if re.search(pattern, text)}
+    assert users == set(allowed), f"use {allowed[0]}, or list the exception with its reason"
