@@ -159,7 +159,10 @@ def test_a_port_that_hangs_while_it_is_opened_holds_up_nothing_and_is_closed_whe
     kept(after, link, owner)
     assert owner.told == []
     assert not opened
+    (opening,) = [thread for thread in threading.enumerate() if thread.name == f"opening of {port.path}"]
     gate.set()  # nobody waits any more: the loop is gone
+    opening.join(patience(10))  # or it may lock the next test's pseudo-terminal of the same name
+    opened[0].close()
 
 
 def test_a_port_that_opens_too_late_is_what_the_next_attempt_uses(
