@@ -23,7 +23,7 @@ def route(path: str = "/hello", **fields: Any) -> Route:
 
 def test_a_route_needs_a_role_that_its_listeners_can_check() -> None:
     with pytest.raises(TypeError, match="Missing required argument 'role'"):
-        Route(method="GET", path="/new", handle=route().handle, summary="New.")  # type: ignore[call-arg]
+        Route(method="GET", path="/new", handle=route().handle, summary="")  # type: ignore[call-arg]  # no role
     with pytest.raises(TypeError, match="found the role 'viewer', expected a Role"):
         route(role="viewer")
     with pytest.raises(TypeError, match="GET /hello needs more than a viewer"):

@@ -23,5 +23,6 @@ def site(folder: Path, *, member: int = 1, name: str = "plant", members: str = T
 
 def section_of(config: Path) -> tuple[Site, ClusterSection]:
     found = load(config, kinds())
-    assert found.cluster is not None
-    return found, found.cluster
+    section = found.section(ClusterSection)
+    assert section is not None
+    return found, section
