@@ -51,7 +51,7 @@ def test_no_client_bypasses_the_deadline() -> None:
     unbounded = re.compile(r"(?<!class )\b(HTTPS?Connection|SMTP|SMTP_SSL|urlopen)\(")
     paths = (path for package in PACKAGES for path in (ROOT / package).rglob("*.py"))
     found = {str(path.relative_to(ROOT)) for path in paths if unbounded.search(path.read_text())}
-    assert found == {"gateway/fleet/agent/web.py"}  # it enforces a minimum rate together with its throttle
+    assert found == set()
 
 
 def test_declarations_are_parsed() -> None:

@@ -32,6 +32,7 @@ ELSEWHERE = [  # page, how the blocks begin, and the test that takes all such bl
     ("docs/configuration.md", "", "tests/config/test_documentation.py"),
     ("docs/console.md", "\nscrape_configs:", "tests/console/test_operation_api.py"),
     ("docs/detectors.md", " plant\ndevices:", "tests/pipeline/plan/test_docs_detectors.py"),
+    ("docs/development/architecture.md", PLAIN, "tests/examples/test_feature_watchlist.py"),
     ("docs/documents.md", (" map\n", " body\n"), "tests/pipeline/maps/test_docs_translation.py"),
     ("docs/fleet-enrolment.md", "\n- name:", "tests/test_manual_commands.py"),
     ("docs/maps.md", (PLAIN, " map\n"), "tests/pipeline/maps/test_device_maps.py"),

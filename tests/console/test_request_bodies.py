@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from starlette.requests import Request
 
-from gateway.api.management import request as management
+from gateway.api import request as api
 from gateway.api.request import Refused
 from gateway.console import request_bodies
 from gateway.console.request_bodies import ANONYMOUS_BYTES_MAX, BODY_BYTES_MAX, RequestBodies, read_body
@@ -136,7 +136,7 @@ def test_nesting_is_reported_before_size(tmp_path: Path, start: bytes, unit: byt
 
 def test_deeply_nested_json_gets_400() -> None:
     body = b'{"x":' + b"[" * 1_000_000
-    request = management.Request(caller=management.Caller(), method="POST", path="/session", body=body)
+    request = api.Request(caller=api.Caller(), method="POST", path="/session", body=body)
     with pytest.raises(Refused) as refused:
         request.json(dict[str, Any])
     assert refused.value.problem.status == 400

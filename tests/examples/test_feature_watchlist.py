@@ -64,7 +64,7 @@ def test_the_example_adds_a_section_a_service_a_route_a_command_and_a_page(plant
 
         gateway.configure(config(plant) | {"watchlist": {"match": ["oven/nothing"]}})
         assert re.search(
-            r"gateway\.yaml:\d+:\d+: .*oven/nothing", run("check", str(gateway.config_dir)).stderr
+            r"gateway\.yaml:\d+:\d+: .*oven/nothing", run("check", str(gateway.config_dir)).stdout
         )
         gateway.configure(config(plant))
         gateway.reload()

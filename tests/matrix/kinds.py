@@ -60,6 +60,7 @@ VARIANTS: Final[Mapping[str, str | Gap]] = {
     "service cluster": "member/3",
     "service documents": "source/ward",
     "service notify": "recipient/pager",
+    "service own alarms": "service/alarms",
     "service fleet": _NO_PLANT,
     "service sync": _NO_PLANT,
     "service windows": _NO_PLANT,
@@ -77,7 +78,7 @@ REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
     "gateway/fleet/service.py": (_NO_PLANT,),
     "gateway/runtime/link_components.py": ("link/boilers", "server/building"),
     "gateway/runtime/process.py": ("service/process",),
-    "gateway/runtime/services.py": ("service/alarms",),  # any service while it starts
+    "gateway/runtime/attached_service.py": ("service/alarms",),  # any service while it starts
     "gateway/cluster/storage/service.py": ("service/storage",),
     "gateway/cluster/storage/components.py": (
         _NO_PLANT,  # the listeners of the storage process

@@ -56,7 +56,7 @@ def test_only_what_changed_is_started_again(tmp_path: Path) -> None:
         write()
         gateway = runtime.Gateway(config, state=tmp_path / "state", clock=SystemClock())
         task = asyncio.get_running_loop().create_task(gateway.run(load(config, kinds())))
-        await until(lambda: hasattr(gateway, "services") and gateway.links.driver_of("pump") is not None)
+        await until(lambda: gateway.is_started and gateway.links.driver_of("pump") is not None)
         found = []
         with can.Bus(interface="virtual", channel="reload") as peer:
             for change, value in CHANGES:

@@ -187,7 +187,7 @@ def weather(seed: int) -> None:
             assert task.cancelled(), task.exception()
         sky.judge(disk.committed)
 
-    with patch("gateway.aio.endpoint.random", waits):
+    with patch("gateway.aio.backoff.random", waits):
         run(main())
 
 
@@ -235,7 +235,7 @@ def journal_weather(seed: int) -> None:
         tempfile.TemporaryDirectory() as name,
         patch("gateway.runtime.store.RealFileSystem", lambda: disk),
         patch("gateway.runtime.store.Journal", LoopJournal),
-        patch("gateway.aio.endpoint.random", waits),
+        patch("gateway.aio.backoff.random", waits),
     ):
         run(main(Path(name)))
 

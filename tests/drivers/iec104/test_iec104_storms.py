@@ -183,5 +183,5 @@ def weather(seed: int, *, falls: bool = True) -> None:
             task.cancel()
         await asyncio.wait([*running, writing])
 
-    with patch("gateway.aio.endpoint.random", waits):
+    with patch("gateway.aio.backoff.random", waits):
         run(main())

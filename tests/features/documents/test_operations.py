@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.aio.backoff import Backoff
 from gateway.aio.clock import SystemClock
 from gateway.core.document import Document
 from gateway.core.errors import LinkError, StorageError
@@ -154,7 +155,7 @@ def test_a_release_does_not_wait_for_the_next_attempt(tmp_path: Path) -> None:
         await site.until(lambda: any(one.trouble for one in site.service.status()))
         began_s = asyncio.get_running_loop().time()
         site.answer = lambda _: None
-        site.service.senders["lab"]._backoff.wait_s = lambda: 3600.0
+        site.service.senders["lab"]._backoff = Backoff(first_s=7200, limit_s=7200)
         await site.do.release("lab")
         await site.until(lambda: site.lab == ["1"])
         assert asyncio.get_running_loop().time() - began_s < 3600

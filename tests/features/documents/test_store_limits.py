@@ -26,7 +26,7 @@ async def take(_delivery: object) -> None:
 
 
 @pytest.mark.parametrize(("keep_ns", "max_bytes"), [(0, 1 << 30), (DAY_NS, 1)])
-@reaches("gateway.config.document_models.DocumentsSection.max_bytes")
+@reaches("gateway.features.documents.config.DocumentsSection.max_bytes")
 def test_history_begins_and_ends_with_the_limits(tmp_path: Path, keep_ns: int, max_bytes: int) -> None:
     async def work() -> None:
         settings = msgspec.structs.replace(SMALL, keep_ns=0)

@@ -1,1 +1,4 @@
-"""`gateway documents`, and what the documents feature adds to the commands of the gateway."""
+"""`gateway documents`, and what the documents feature adds to the commands of the gateway.
+
+Start with `queues`.
+"""
