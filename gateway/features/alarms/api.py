@@ -27,7 +27,7 @@ from gateway.api.request import Answer, Listener, Refused, Request, answer
 from gateway.api.route import Fallback, Route
 from gateway.core.alarms import Alarms
 from gateway.core.role import Role
-from gateway.features.alarms.history_routes import AlarmRoutes, Notifier
+from gateway.features.alarms.history_routes import AlarmRecords, AlarmRoutes, Notifier
 from gateway.features.alarms.payloads import PATH, AlarmList, AlarmsDone, AlarmSource, request_of
 
 
@@ -43,7 +43,7 @@ class AlarmBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ] = None
 
 
-class _AlarmService(AlarmSource, Alarms, Protocol):
+class _AlarmService(AlarmSource, AlarmRecords, Alarms, Protocol):
     """The service `alarms`."""
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, Protocol, runtime_checkable
+from typing import Final, Protocol
 
 import msgspec
 
@@ -75,25 +75,18 @@ class _Change(Protocol):
     unit: str
 
 
-@runtime_checkable
-class AlarmPast(Protocol):
-    """The alarm service."""
+class AlarmRecords(Protocol):
+    """The history and the counts of the alarm service."""
 
     async def past(self, since_ms: int) -> Sequence[_Change]:
         """Every change since then, oldest first."""
         ...
-
-
-@runtime_checkable
-class AlarmCounter(Protocol):
-    """The alarm service, for the horn."""
 
     def status(self) -> object:
         """Return its `AlarmCounts`."""
         ...
 
 
-@runtime_checkable
 class Notifier(Protocol):
     """The service that tells people."""
 
@@ -114,7 +107,11 @@ class AlarmRoutes:
     """`/alarms/history`, `/alarms/horn` and `/notifications`."""
 
     def __init__(
-        self, *, alarms: Callable[[], object], notifying: Callable[[], object], clock: Clock
+        self,
+        *,
+        alarms: Callable[[], AlarmRecords | None],
+        notifying: Callable[[], Notifier | None],
+        clock: Clock,
     ) -> None:
         self._alarms: Final = alarms
         self._notifying: Final = notifying
@@ -172,12 +169,12 @@ class AlarmRoutes:
             raise Refused(400, f"hours: found {hours:g}, expected more than 0, and at most 8784 (a year)")
         alarms = self._alarms()
         since_ms = self._clock.wall_ns() // 1_000_000 - int(hours * 3_600_000)
-        changes = await alarms.past(since_ms) if isinstance(alarms, AlarmPast) else ()
+        changes = () if alarms is None else await alarms.past(since_ms)
         return answer(summed_up(changes, hours, now_ms=self._clock.wall_ns() // 1_000_000))
 
     async def _horn(self, request: Request) -> Answer:
         alarms = self._alarms()
-        counts = alarms.status() if isinstance(alarms, AlarmCounter) else None
+        counts = None if alarms is None else alarms.status()
         count = counts.unacknowledged if isinstance(counts, AlarmCounts) else 0
         return answer(
             HornView(sounding=count > 0, unacknowledged=None if request.caller.is_locked else count)
@@ -185,16 +182,16 @@ class AlarmRoutes:
 
     async def _recipients(self, _request: Request) -> Answer:
         notifying = self._notifying()
-        return answer(notifying.recipients() if isinstance(notifying, Notifier) else [])
+        return answer([] if notifying is None else notifying.recipients())
 
     async def _warnings(self, _request: Request) -> Answer:
         notifying = self._notifying()
-        warnings = notifying.warnings() if isinstance(notifying, Notifier) else ()
+        warnings = () if notifying is None else notifying.warnings()
         return answer(NotificationWarnings(warnings=tuple(warnings)))
 
     async def _test(self, request: Request) -> Answer:
         notifying, name = self._notifying(), request.variables["name"]
-        if not isinstance(notifying, Notifier):
+        if notifying is None:
             raise Refused(404, "nobody is told of alarms: `notify:` in the configuration says who is")
         try:
             fault = await notifying.test(name)

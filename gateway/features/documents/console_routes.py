@@ -100,7 +100,9 @@ def routes(ports: Ports) -> tuple[Route, ...]:
 class DocumentResource:
     """`/documents`."""
 
-    def __init__(self, documents: Callable[[], object], history: DocumentHistory, *, clock: Clock) -> None:
+    def __init__(
+        self, documents: Callable[[], PassingDocuments | None], history: DocumentHistory, *, clock: Clock
+    ) -> None:
         """`documents()`: the service; None for a site without it."""
         self._documents: Final = documents
         self._history: Final = history
@@ -278,10 +280,10 @@ class DocumentResource:
         return Answer(200, data, "application/octet-stream", tuple(headers))
 
     def _service(self) -> PassingDocuments:
-        found = self._documents()
-        if not isinstance(found, PassingDocuments):
+        service = self._documents()
+        if service is None:
             raise Refused(404, "this gateway has no documents: see `documents` in its configuration")
-        return found
+        return service
 
 
 def _look(request: Request) -> ContentRequest:
