@@ -1,8 +1,10 @@
-"""A cancellation that reports what the cancelled work had already achieved."""
+"""Cancellations that need more than `except asyncio.CancelledError`."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 
 class CancelledAfterStoring(asyncio.CancelledError):
@@ -10,3 +12,23 @@ class CancelledAfterStoring(asyncio.CancelledError):
 
     The document counts as delivered, so that a stop or reload does not repeat it.
     """
+
+
+def is_cancelling() -> bool:
+    """Return whether the current task has been asked to stop."""
+    task = asyncio.current_task()
+    return task is not None and task.cancelling() > 0
+
+
+@contextmanager
+def stray_cancellation_as_error() -> Iterator[None]:
+    """Raise `RuntimeError` in place of a `CancelledError` that is not meant for the current task.
+
+    `task.cancel(); await task` raises one. It would pass `except Exception` and end the caller silently.
+    """
+    try:
+        yield
+    except asyncio.CancelledError as error:
+        if is_cancelling():
+            raise
+        raise RuntimeError("it awaited a cancelled task without catching CancelledError") from error

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final, Self
 
 from gateway.aio.backoff import Backoff
+from gateway.aio.cancellation import is_cancelling
 from gateway.aio.crashes import CrashLog, current_crash_log
 from gateway.core.errors import InvariantError
 
@@ -100,9 +101,9 @@ class Supervisor:
             except InvariantError:
                 raise
             except (Exception, asyncio.CancelledError) as error:  # of one, not of all; it is logged whole
-                if isinstance(error, asyncio.CancelledError) and _is_stopping():
+                if isinstance(error, asyncio.CancelledError) and is_cancelling():
                     raise
-                if _is_stopping():
+                if is_cancelling():
                     self._record(name, error)
                     _log.exception("task crashed while it was stopped", extra={"task": name})
                     return
@@ -115,8 +116,3 @@ class Supervisor:
                 await asyncio.sleep(wait_s)
             else:
                 return
-
-
-def _is_stopping() -> bool:
-    task = asyncio.current_task()
-    return task is not None and task.cancelling() > 0

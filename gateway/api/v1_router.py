@@ -10,6 +10,7 @@ from urllib.parse import unquote
 
 import msgspec
 
+from gateway.aio.cancellation import stray_cancellation_as_error
 from gateway.api.handlers import not_allowed, not_served
 from gateway.api.request import Answer, Listener, Refused, Request
 from gateway.api.route import Route, Upload
@@ -128,7 +129,8 @@ class V1Router:
 
     async def _respond(self, work: Awaitable[Answer], request: Request, pending: Pending) -> None:
         try:
-            response = await work
+            with stray_cancellation_as_error():
+                response = await work
         except asyncio.CancelledError:
             pending.send(Refused(503, "the gateway stopped during the request").v1_answer())
             raise

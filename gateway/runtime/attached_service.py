@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, Final, TypeVar
 
 import msgspec
 
+from gateway.aio.cancellation import stray_cancellation_as_error
 from gateway.api.ports import Ports
 from gateway.core.batch import Batch
 from gateway.core.bounded import Level
@@ -153,7 +155,7 @@ class AttachedService(Part):
         """Stop the service. The caller has cleared `is_running`."""
         assert self.service is not None
         try:
-            async with asyncio.timeout(STOP_S):
+            async with _contained(STOP_S):
                 await self.service.stop()
         except Exception as error:  # noqa: BLE001 - the others must still stop in order
             self._report("does not end in order", error)
@@ -172,8 +174,8 @@ class AttachedService(Part):
         is_usable = not isinstance(section, Exception)
         return is_usable and isinstance(self.service, FlowService) and not self._is_connected
 
-    def _time_limit(self) -> asyncio.Timeout:
-        return asyncio.timeout(INSTALLED_START_S if self.kind.installed_feature else None)
+    def _time_limit(self) -> AbstractAsyncContextManager[None]:
+        return _contained(INSTALLED_START_S if self.kind.installed_feature else None)
 
     def _runs_with(self, section: Any) -> None:
         self.is_running, self._fault = True, ""
@@ -291,6 +293,22 @@ class AttachedService(Part):
     def _facts(self) -> dict[str, str]:
         feature = self.kind.installed_feature
         return {"service": self.kind.name, **({"feature": feature} if feature else {})}
+
+
+@asynccontextmanager
+async def _contained(timeout_s: float | None) -> AsyncIterator[None]:
+    """Limit the time of a call into a service, and turn each way in which it can fail into an `Exception`."""
+    deadline = asyncio.timeout(timeout_s)
+    try:
+        with stray_cancellation_as_error():
+            async with deadline:
+                yield
+    except TimeoutError as error:
+        if not deadline.expired():
+            raise
+        raise TimeoutError(f"timed out after {timeout_s:g} s") from error
+    except SystemExit as error:
+        raise RuntimeError(f"it called sys.exit({error.code!r})") from error
 
 
 class _GuardedSubscriber:

@@ -44,7 +44,7 @@ class Tally(Model):
     start: int
 """
 SERVICE = """
-import asyncio
+import asyncio, sys
 from gateway.api.topics import UplinkTopics, to_service
 from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import InvariantError
@@ -54,6 +54,11 @@ from gateway.pipeline.flow.service import FlowService
 
 def fail(*_):
     raise InvariantError("it is broken")
+
+async def await_cancelled(*_):
+    task = asyncio.create_task(asyncio.sleep(60))
+    task.cancel()
+    await task
 
 def gauge(name, value):
     return [Family(name=name, help="The count", kind="gauge", samples=(Sample(value),))]
@@ -178,13 +183,19 @@ Counter.takes_over = Counter.stop = topics = probes = fail
     ("change", "options", "reason"),
     [
         ("Counter.start = fail", {}, "it is broken"),
+        ("Counter.start = await_cancelled", {}, "without catching CancelledError"),
+        pytest.param("Counter.start = lambda *_: sys.exit(3)", {}, "sys.exit(3)", marks=pytest.mark.long),
+        pytest.param("sys.exit('needs libfoo')", {}, "needs libfoo", marks=pytest.mark.long),
         pytest.param("import no_such_library", {}, "No module named", marks=pytest.mark.long),
         pytest.param(
             "create = lambda ports: 3", {}, "expected a subclass of Service", marks=pytest.mark.long
         ),
         pytest.param("Counter.connect = fail", {}, "it is broken", marks=pytest.mark.long),
         pytest.param(
-            "Counter.start = lambda *_: asyncio.Future()", {}, "TimeoutError", marks=pytest.mark.long
+            "Counter.start = lambda *_: asyncio.Future()",
+            {},
+            "timed out after 0.05 s",
+            marks=pytest.mark.long,
         ),
         pytest.param("", {"settings": "service:fail"}, "it is broken", marks=pytest.mark.long),
         pytest.param("", {"name": "journal"}, "belongs to another part", marks=pytest.mark.long),
@@ -202,6 +213,35 @@ def test_a_service_that_cannot_run_is_named_with_its_feature(
             assert "feature tally: " in text
             assert reason in text
             assert gateway.status.status().journal.state == "ok"
+
+    asyncio.run(main())
+
+
+def test_a_stray_cancellation_ends_neither_a_reload_nor_the_shutdown(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with running(tmp_path, "Counter.reload = Counter.stop = await_cancelled") as gateway:
+            await reload(gateway, SITE + "tally: {start: 7}\n")
+            assert any("CancelledError" in text for text in gateway.status.health().warnings)
+            await reload(gateway, SITE)
+            assert "tally" not in gateway.site.sections
+            await reload(gateway, SITE + SECTION)
+            assert gateway.status.status().services == {"tally": {"count": 3}}
+
+    asyncio.run(main())
+
+
+def test_a_feature_whose_planner_fails_does_not_run(tmp_path: Path) -> None:
+    feature = (FEATURE % ("tally", "", "")).replace("contract=1,", 'contract=1, compile="plan:PLANNER",')
+    files = {"feature.py": feature, "config.py": CONFIG, "service.py": SERVICE % "Service"}
+    planner = "from gateway.pipeline.plan.planners import Planner\nPLANNER = Planner(plan=lambda *_: 1 / 0)"
+    write_package(tmp_path / "packages", "tally", files | {"plan.py": planner})
+
+    async def main() -> None:
+        async with started(tmp_path) as gateway:
+            for start in (7, 8):
+                assert not gateway.status.status().services
+                assert any("ZeroDivisionError" in text for text in gateway.status.health().warnings)
+                await reload(gateway, SITE + f"tally: {{start: {start}}}\n")
 
     asyncio.run(main())
 

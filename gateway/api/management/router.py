@@ -9,6 +9,7 @@ from urllib.parse import unquote
 
 import msgspec
 
+from gateway.aio.cancellation import stray_cancellation_as_error
 from gateway.aio.pacing import Pacer
 from gateway.api.request import APPLICATION, VALUES_MAX, Answer, Caller, Listener, Refused, Request
 from gateway.api.route import Fallback, Route
@@ -56,7 +57,8 @@ class Router:
                 return result
             if route.takes_upload:
                 raise TypeError(f"{route} takes an upload, which only the control socket can pass on")
-            return await cast("Awaitable[Answer]", result)
+            with stray_cancellation_as_error():
+                return await cast("Awaitable[Answer]", result)
         except Refused as refused:
             return refused.answer()
         except InvariantError:
