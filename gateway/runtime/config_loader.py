@@ -50,7 +50,7 @@ class ConfigLoader:
         available = kinds(state=self._state, tried=tried)
         site = load(self._path, available, before=self._active.site).beside(self._active.site)
         compiled = compile_site(site, known=self._links.running, layouts_known=self._active.own_layouts)
-        compiled.site = site.without_text()
+        compiled.site = compiled.site.without_text()
         return compiled
 
     async def try_out(self, files: Mapping[str, bytes | None]) -> TrialResult:

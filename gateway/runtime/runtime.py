@@ -110,7 +110,7 @@ class Gateway:
         if site.journal.unsynchronised == "trust":  # journal and status go by what the operating system says
             self._site_clock = TrustedClock(self._clock)
         self._active = ActiveConfiguration(compile_site(site))
-        self._active.site = self.compiled.site = site.without_text()
+        self._active.site = self.compiled.site = self.compiled.site.without_text()
         loop = asyncio.get_running_loop()
         self._store = Store(
             site,
