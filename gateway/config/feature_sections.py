@@ -6,7 +6,14 @@ from collections.abc import Iterable
 
 import msgspec
 
-from gateway.config.features import HOST_LISTED, HOST_NAMED, HOST_SINGLE, InstalledFeature, features
+from gateway.config.features import (
+    HOST_LISTED,
+    HOST_NAMED,
+    HOST_SINGLE,
+    SHIPPED_NAMES,
+    InstalledFeature,
+    features,
+)
 from gateway.config.model import Model
 from gateway.config.packages import PluginFault, loaded
 from gateway.core.feature import Section
@@ -45,6 +52,7 @@ class TopLevelKeys(msgspec.Struct, frozen=True, kw_only=True):
     single: tuple[str, ...]  # written in one file
     listed: tuple[str, ...]  # lists that every file may extend
     unusable: tuple[str, ...]  # of features that cannot be used
+    broken_packages: tuple[str, ...]  # why features of other packages cannot be used: their keys are unknown
 
     @property
     def known(self) -> tuple[str, ...]:
@@ -60,6 +68,7 @@ def top_level_keys() -> TopLevelKeys:
         single=tuple(in_order([*HOST_SINGLE, *(key for key in sections if key not in listed)])),
         listed=(*HOST_LISTED, *listed),
         unusable=tuple(features().unusable_sections),
+        broken_packages=tuple(why for name, why in features().unusable.items() if name not in SHIPPED_NAMES),
     )
 
 

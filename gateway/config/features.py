@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache, partial
 from importlib import import_module
-from importlib.metadata import entry_points
+from importlib.metadata import EntryPoint, entry_points
 from importlib.util import find_spec
 from typing import Any, Final
 
 import msgspec
 
 from gateway.config.packages import PluginFault, loaded, loaded_plugin, package_name
-from gateway.core.feature import CONTRACT, Feature, Section
+from gateway.core.feature import CONTRACT, Feature
 from gateway.shipped_features import SHIPPED_FEATURES
 
 ENTRY_POINTS: Final = "edge_gateway.features"
@@ -21,6 +21,7 @@ HOST_NAMED: Final = ("links", "scan", "templates", "devices", "uplinks")
 HOST_LISTED: Final = ("publish", "commands", "expose", "bridge")
 HOST_SECTIONS: Final = (*HOST_SINGLE, *HOST_NAMED, *HOST_LISTED)
 """The top-level keys that belong to no feature: written once, mappings of names, and lists."""
+SHIPPED_NAMES: Final = frozenset(package.rpartition(".")[2] for package in SHIPPED_FEATURES)
 
 
 class InstalledFeature(msgspec.Struct, frozen=True):
@@ -33,7 +34,10 @@ class InstalledFeature(msgspec.Struct, frozen=True):
     def load(self, reference: str) -> Any:
         """Import the part `"module:NAME"`. A `ModuleNotFoundError` names a library that is not installed."""
         module, _, name = reference.partition(":")
-        return getattr(import_module(f"{self.package}.{module}"), name)
+        try:
+            return getattr(import_module(f"{self.package}.{module}"), name)
+        except SystemExit as error:
+            raise ImportError(f"{self.package}.{module} called sys.exit({error.code!r})") from error
 
 
 class Features(msgspec.Struct, frozen=True):
@@ -74,11 +78,14 @@ def _check_sections(name: str, feature: Feature, keys: Mapping[str, tuple[str, .
     for key, section in feature.sections.items():
         if (owner := _owner_of(key, keys)) not in {None, name}:
             raise PluginFault(f"feature {name} has the section '{key}', which belongs to {owner}")
-        declared: object = section  # nothing checks the types of another package
-        if not isinstance(declared, Section):
-            raise PluginFault(f"feature {name} has {type(section).__name__} for '{key}', expected a Section")
         if section.list_of and not section.read:
             raise PluginFault(f"feature {name} has the list '{key}' without `read`")
+    for service in feature.services:
+        if service.section and service.section not in feature.sections:
+            raise PluginFault(
+                f"feature {name} has the service '{service.name}' for the section '{service.section}', "
+                "which is not among its sections"
+            )
 
 
 def _owner_of(key: str, keys: Mapping[str, tuple[str, ...]]) -> str | None:
@@ -93,7 +100,7 @@ def _name_of(package: str) -> str:
 
 def _sources() -> Iterator[tuple[str, str, Callable[[], Feature]]]:
     """Yield the name, package and loader of each feature."""
-    names = set(map(_name_of, SHIPPED_FEATURES))
+    names = set(SHIPPED_NAMES)
     for package in SHIPPED_FEATURES:
         yield _name_of(package), package, partial(_load_shipped, package)
     for entry in sorted(entry_points(group=ENTRY_POINTS), key=lambda entry: entry.name):
@@ -103,7 +110,16 @@ def _sources() -> Iterator[tuple[str, str, Callable[[], Feature]]]:
             continue
         names.add(entry.name)
         package = entry.module.rpartition(".")[0]
-        yield entry.name, package, partial(loaded_plugin, where, entry.load, Feature, CONTRACT)
+        yield entry.name, package, partial(_load_installed, where, entry)
+
+
+def _load_installed(where: str, entry: EntryPoint) -> Feature:
+    """Load the feature of another package, and validate the types of its fields."""
+    feature = loaded_plugin(where, entry.load, Feature, CONTRACT)
+    try:
+        return msgspec.convert(msgspec.to_builtins(feature), Feature)
+    except (msgspec.ValidationError, TypeError) as error:
+        raise PluginFault(f"{where} has an invalid declaration: {error}") from error
 
 
 def _load_shipped(package: str) -> Feature:

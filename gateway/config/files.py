@@ -104,9 +104,12 @@ class _Files:
             elif not is_null(node):
                 self._faults.add((node.place, _shape(node), "a list of rules (- …)"))
         else:
-            self._faults.add(
-                (place, f"unknown section '{clip(key)}'", unknown_key_expected(key, self._keys.known))
-            )
+            expected = unknown_key_expected(key, self._keys.known)
+            if self._keys.broken_packages:
+                expected += (
+                    f"; it may belong to a feature that is broken: {'; '.join(self._keys.broken_packages)}"
+                )
+            self._faults.add((place, f"unknown section '{clip(key)}'", expected))
 
     def _collection(self, key: str, place: FilePosition, empty: Node) -> Node:
         if key not in self.root.items:

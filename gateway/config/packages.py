@@ -35,7 +35,7 @@ def loaded(where: str, load: Callable[[], T]) -> T:
     """`load()`. Raises `PluginFault` where it fails, whatever the reason. `where`: whose it is."""
     try:
         return load()
-    except Exception as error:
+    except (Exception, SystemExit) as error:
         raise PluginFault(f"{where} does not load: {type(error).__name__}: {error}") from error
 
 

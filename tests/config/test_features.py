@@ -3,14 +3,14 @@
 import pytest
 
 from gateway.config.features import features
+from gateway.config.load import check
+from gateway.pipeline.plan.kinds import kinds
 from gateway.shipped_features import SHIPPED_FEATURES
 from tests.feature_packages import ROOT, on_path, write_metadata, write_package
 
 
 def declaring(arguments):
-    return {
-        "feature.py": f"from gateway.core.feature import Feature, Section\nFEATURE = Feature({arguments})\n"
-    }
+    return {"feature.py": f"from gateway.core.feature import *\nFEATURE = Feature({arguments})\n"}
 
 
 def test_the_list_has_every_shipped_feature_with_its_sections():
@@ -43,7 +43,17 @@ def test_a_feature_comes_after_those_that_it_requires(tmp_path):
             declaring("contract=1, sections={'links': Section('a:X')}"),
             "'links', which belongs to the gateway",
         ),
-        (declaring("contract=1, sections={'odd': 'a:X'}"), "has str for 'odd', expected a Section"),
+        (declaring("contract=1, sections={'odd': 'a:X'}"), "got `str` - at `$.sections[...]`"),
+        (declaring("contract=1, sections=('odd',)"), "got `array` - at `$.sections`"),
+        (declaring("contract=1, services=(ServiceEntry(name='odd'))"), "got `object` - at `$.services`"),
+        (declaring("contract=1, routes=('api:routes',)"), "at `$.routes`"),
+        (declaring("contract=1, files=Files(secrets=('token',))"), "at `$.files.secrets`"),
+        (declaring("contract=1, compile=print"), "has an invalid declaration"),
+        (
+            declaring("contract=1, services=(ServiceEntry(name='odd', section='od'),)"),
+            "for the section 'od', which is not among its sections",
+        ),
+        ({"feature.py": "import sys; sys.exit('needs libfoo')"}, "SystemExit: needs libfoo"),
         (declaring("contract=1, sections={'odd': Section('a:X', list_of='Odd.')}"), "'odd' without `read`"),
     ],
 )
@@ -65,3 +75,12 @@ def test_a_package_cannot_replace_a_shipped_feature(tmp_path):
         assert list(features().unusable.values()) == [
             "feature alarms of package other 1.0 has the name of another feature"
         ]
+
+
+def test_an_unknown_section_names_the_features_that_do_not_load(tmp_path):
+    write_package(tmp_path / "packages", "acme", {"feature.py": "import no_such_library"})
+    (tmp_path / "gateway.yaml").write_text("version: 1\ngateway: {name: gw}\nmeter: {}\n")
+    with on_path(tmp_path / "packages"):
+        (error,) = check(tmp_path / "gateway.yaml", kinds()).errors
+    assert "unknown section 'meter'" in error
+    assert "feature acme of package outside_acme 1.0 does not load: ModuleNotFoundError" in error
