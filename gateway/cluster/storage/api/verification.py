@@ -50,7 +50,7 @@ class VerifyOptions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     content: bool = True
 
 
-class Difference(msgspec.Struct, frozen=True, kw_only=True):
+class KeyDifference(msgspec.Struct, frozen=True, kw_only=True):
     """A key in which the sites differ. `sites` are the ones that `detail` names."""
 
     key: str
@@ -98,7 +98,7 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
     verdict: Verdict
     scanned: int = 0  # keys so far, at all sites together
     rules: tuple[RuleResult, ...] = ()
-    differences: tuple[Difference, ...] = ()  # the first ones of each cause; `rules` counts all
+    differences: tuple[KeyDifference, ...] = ()  # the first ones of each cause; `rules` counts all
     unverified: tuple[UnverifiedSite, ...] = ()
     elsewhere: tuple[str, ...] = ()  # rules that only other sites share: verify them at one of these
 

@@ -14,7 +14,7 @@ import msgspec
 
 from gateway.cluster.storage.api.verification import (
     Cause,
-    Difference,
+    KeyDifference,
     RuleResult,
     SiteCopy,
     Verdict,
@@ -88,7 +88,7 @@ class VerificationRun:
             )
             for site in sites
         }
-        self._differences: Final[list[Difference]] = []
+        self._differences: Final[list[KeyDifference]] = []
         self._listed: Final = Counter[tuple[Cause, bool]]()
 
     async def run(self) -> Verification:
@@ -143,7 +143,7 @@ class VerificationRun:
             finding = example.finding
             self._listed[finding.cause, example.is_repaired] += 1
             if self._listed[finding.cause, example.is_repaired] <= EXAMPLES_MAX:
-                difference = Difference(
+                difference = KeyDifference(
                     key=example.key.decode(errors="backslashreplace")[:KEY_CHARACTERS_MAX],
                     rule=rule.match,
                     cause=finding.cause,
