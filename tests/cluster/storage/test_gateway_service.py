@@ -12,7 +12,6 @@ import grpc
 import pytest
 from google.protobuf.duration_pb2 import Duration
 
-from gateway.cluster.storage.config import StorageSection
 from gateway.cluster.storage.errors import fault_of
 from gateway.cluster.storage.generated import gateway_service_pb2 as m
 from gateway.cluster.storage.generated.gateway_service_pb2_grpc import GatewayServiceStub
@@ -102,7 +101,7 @@ def test_a_subscription_tells_everything_then_what_changes(site: SimpleNamespace
 
 
 def test_an_application_hears_of_its_own_tags_and_no_more_once_a_right_is_gone(site: SimpleNamespace) -> None:
-    storage = site.section(StorageSection)
+    storage = site.storage
     who = storage.log_in("ward", "read-tags oven/count", "read-tags oven/sp")
     with grpc.insecure_channel(storage.address) as channel:
         stub = GatewayServiceStub(channel)

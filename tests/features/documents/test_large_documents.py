@@ -44,7 +44,11 @@ def report(size: int) -> bytes:
 
 @pytest.fixture(autouse=True)
 def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in ("translate.document", "documents.translation", "runtime.document_files"):
+    for module in (
+        "pipeline.translate.document",
+        "features.documents.translation",
+        "features.documents.split_files",
+    ):
         monkeypatch.setattr(f"gateway.{module}.DOCUMENT_BYTES_MAX", LIMIT)
     for module in (
         "gateway.pipeline.translate.document",
