@@ -63,17 +63,15 @@ documents:
 """
 
 
-def released_package() -> Path:
-    """Built once, by that commit's own scripts."""
-    kept = cache_directory() / f"released-{RELEASED}-python3.{sys.version_info[1]}.deb"
+def released_package(commit: str, *options: str) -> Path:
+    """Return the package of a released commit, built once by its own `script/package` with `options`."""
+    kept = cache_directory() / f"released-{commit}-python3.{sys.version_info[1]}.deb"
     if not kept.exists():
         with tempfile.TemporaryDirectory() as work:
-            archive = subprocess.run(
-                ["git", "archive", RELEASED], cwd=ROOT, stdout=subprocess.PIPE, check=True
-            )
+            archive = subprocess.run(["git", "archive", commit], cwd=ROOT, stdout=subprocess.PIPE, check=True)
             subprocess.run(["tar", "-xC", work], input=archive.stdout, check=True)
             environment = os.environ | {"PYTHON": sys.executable}
-            subprocess.run([f"{work}/script/package", "--fast"], env=environment, check=True)
+            subprocess.run([f"{work}/script/package", "--fast", *options], env=environment, check=True)
             (built,) = Path(work, "dist").glob("*.deb")
             Path(shutil.move(built, kept.with_suffix(".partial"))).rename(kept)
     return kept
@@ -241,7 +239,7 @@ class Versions(Appliance):
 
 def main(package: str) -> int:
     """`package`: today's."""
-    old, table = released_package(), Table()
+    old, table = released_package(RELEASED), Table()
     with tempfile.TemporaryDirectory(prefix="edge-gateway-released-") as work:
         machine = Machine(cached_root()[0], Path(work))
         shutil.copy(old, machine.root / "srv/old.deb")

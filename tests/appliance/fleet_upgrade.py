@@ -1,0 +1,57 @@
+"""A fleet member of the last release updates to this version and back: `script/test all appliance`."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+from gateway.fleet.releases.building import describe_release
+from tests.appliance.appliance import WAIT_S, Table
+from tests.appliance.machine import until
+from tests.appliance.member import UNITS
+from tests.appliance.released import released_package
+from tests.appliance.site import Site, running_site
+from tests.appliance.updates import Updates
+from tests.release import RELEASE
+
+
+def add_package(site: Site, package: Path) -> str:
+    """Add the release in a Debian package to the repository, and return its version."""
+    work = site.work / package.stem
+    work.mkdir()
+    folder, version, needs, formats = describe_release(package, work)
+    site.repository.add("release", "gateway", version, folder, needs=needs, formats=formats)
+    return version
+
+
+def update_to(site: Site, version: str, *, has_features: bool) -> str:
+    site.outcome(site.publish(version, watch_s=10), "kept")
+    site.runs(version)
+    for unit in ("edge-gateway-console", *UNITS[:2]):
+        until(lambda unit=unit: site.release_of(unit) == site.linked(), f"{unit} follows", within_s=WAIT_S)
+    current = site.machine.root / "opt/edge-gateway/current"
+    assert any(current.glob("lib/*/site-packages/gateway/features")) is has_features
+    return f"{version} is kept, and all units run it"
+
+
+def main(package: str) -> int:
+    old_package, table = released_package(RELEASE, "--extras", "storage,fleet"), Table()
+    with running_site(old_package) as site:
+        old, new = add_package(site, old_package), add_package(site, Path(package))
+        for what, step in {
+            f"the package of {RELEASE}": site.install,
+            "pairing": site.pairs,
+            "update": lambda: update_to(site, new, has_features=True),
+            "back": lambda: update_to(site, old, has_features=False),
+            "all of this lost nothing": Updates(site).loses_nothing,
+        }.items():
+            table.check(what, step)
+            if table.failed:
+                print(site.machine.log("-n", "100", "-o", "short", unit="edge-gateway*"))
+                break
+    print(f"test-appliance, in a fleet from {RELEASE}: {'FAILED' if table.failed else 'passed'}")
+    return 1 if table.failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1]))
