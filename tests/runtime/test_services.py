@@ -239,7 +239,7 @@ def test_one_that_does_not_end_holds_up_nobody(
 
     asyncio.run(main())
     (line,) = [one for one in caplog.records if one.message == "a service does not end in order"]
-    assert (vars(line)["service"], vars(line)["reason"]) == ("echo", "TimeoutError")
+    assert (vars(line)["service"], vars(line)["reason"]) == ("echo", "timed out after 0.05 s")
 
 
 def test_one_that_fails_to_tell_of_itself_hides_no_other(site: Site) -> None:

@@ -9,7 +9,6 @@ from click.testing import CliRunner
 
 from gateway.cli.check import check
 from gateway.core.errors import ConfigError
-from gateway.features.alarms.history_routes import Notifier
 from tests.features.alarms.notifications.mqtt_rig import BOARD, Plant, site
 from tests.virtual_time import run
 
@@ -76,7 +75,6 @@ def test_a_test_message_must_pass_the_filter(tmp_path: Path) -> None:
         with pytest.raises(ConfigError, match=r"no test was sent: .* expected priority: medium"):
             await plant.service.test("board")
         assert plant.tried == []
-        assert isinstance(plant.service, Notifier)
         assert "matches no alarm" in plant.service.recipients()[0].warning
         assert "can reach no recipient" in plant.service.warnings()[0]
 
