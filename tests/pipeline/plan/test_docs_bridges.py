@@ -113,7 +113,7 @@ def to_a_device(quality: int) -> str:
 def with_tables(text: str) -> str:
     """The document with its tables as the code has it."""
     title = (
-        "of the value",
+        "quality",
         "on a Modbus server",
         "on an IEC 60870-5-104 server",
         "on a DNP3 outstation",
@@ -125,7 +125,7 @@ def with_tables(text: str) -> str:
     origins = [(words, q.describe(QUALITIES[int(flag)])) for flag, words in FLAGS]
     origins += [(words, q.describe(DNP3_QUALITIES[kind][octet])) for kind, octet, words in DNP3_FLAGS]
     text = text.replace(found(text, "qualities"), table(title, *rows))
-    return text.replace(found(text, "origins"), table(("a device says", "the value is"), *origins))
+    return text.replace(found(text, "origins"), table(("device flags", "quality"), *origins))
 
 
 def found(text: str, name: str) -> str:
