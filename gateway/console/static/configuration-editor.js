@@ -1,4 +1,4 @@
-// The text editor of the configuration: colours, faults in their line, completion and hints from the schema.
+// The configuration editor: syntax highlighting, inline errors, and completion and hints from the schema.
 
 import {
   EditorState, EditorView, HighlightStyle, autocompletion, bracketMatching, closeBrackets, closeBracketsKeymap, completionKeymap,
@@ -9,7 +9,7 @@ import {
 import { Schema, contextAt, namesFor } from "./configuration-keys.js";
 import { element } from "./elements.js";
 
-const LOOK = EditorView.theme({
+const THEME = EditorView.theme({
   "&": { color: "var(--text)", backgroundColor: "var(--card)", fontSize: "14px", height: "62vh" },
   "&.cm-focused": { outline: "2px solid var(--accent)", outlineOffset: "-2px" },
   ".cm-scroller": { fontFamily: "ui-monospace, 'DejaVu Sans Mono', Consolas, monospace", lineHeight: "1.5" },
@@ -34,8 +34,8 @@ const COLOURS = HighlightStyle.define([
 
 let schema = null;
 
-/** Loaded once somebody needs it. */
-function loaded(api) {
+/** Returns the schema, which is fetched on first use. */
+function loadSchema(api) {
   schema ??= api("GET", "config/schema").then((root) => new Schema(root), () => {
     schema = null;
     return new Schema({});
@@ -47,7 +47,7 @@ function hint({ text, notes }) {
   return element("div", { className: "hint-text" }, text, notes ? element("small", {}, notes) : null);
 }
 
-/** `others()`: texts of the other files, which may have the names of links. */
+/** Returns the completion source. `others()` returns the texts of the other files, which may define link names. */
 const completion = (api, others) => async (context) => {
   const { state, pos, explicit } = context;
   const line = state.doc.lineAt(pos);
@@ -55,14 +55,14 @@ const completion = (api, others) => async (context) => {
   if (/(^|\s)#/.test(before)) return null;
   const word = /[\w.*/"-]*$/.exec(before)[0];
   if (!word && !explicit && !/[:{,-]\s$/.test(before)) return null;
-  const known = await loaded(api);
-  const place = contextAt(state.doc, pos);
-  const keys = known.keys(place);
-  const isValue = place.valueOf !== null && !/^["\w.*-]*$/.test(before.trimStart());
+  const configSchema = await loadSchema(api);
+  const keyContext = contextAt(state.doc, pos);
+  const keys = configSchema.keys(keyContext);
+  const isValue = keyContext.valueOf !== null && !/^["\w.*-]*$/.test(before.trimStart());
   const options = isValue
-    ? [...namesFor(place.valueOf, [state.doc.toString(), ...others()]), ...known.values(keys.get(place.valueOf) || {})].map((label) => ({ label, type: "constant" }))
-    : [...keys].filter(([key]) => !(key in place.siblings) || key === word).map(([key, node]) => ({
-      label: key, apply: `${key}: `, type: "property", info: () => hint(known.describe(node)),
+    ? [...namesFor(keyContext.valueOf, [state.doc.toString(), ...others()]), ...configSchema.values(keys.get(keyContext.valueOf) || {})].map((label) => ({ label, type: "constant" }))
+    : [...keys].filter(([key]) => !(key in keyContext.siblings) || key === word).map(([key, node]) => ({
+      label: key, apply: `${key}: `, type: "property", info: () => hint(configSchema.describe(node)),
     }));
   return options.length ? { from: pos - word.length, options, validFor: /^[\w.-]*$/ } : null;
 };
@@ -71,26 +71,26 @@ const hints = (api) => hoverTooltip(async (view, pos) => {
   const line = view.state.doc.lineAt(pos);
   const at = pos - line.from;
   const start = /[\w.-]*$/.exec(line.text.slice(0, at))[0].length;
-  const found = /^["']?([\w.-]+)["']?\s*:(\s|$)/.exec(line.text.slice(at - start));
-  if (!found) return null;
-  const place = contextAt(view.state.doc, pos - start);
-  const known = await loaded(api);
-  const node = known.keys({ ...place, siblings: { ...place.siblings } }).get(found[1]);
+  const match = /^["']?([\w.-]+)["']?\s*:(\s|$)/.exec(line.text.slice(at - start));
+  if (!match) return null;
+  const keyContext = contextAt(view.state.doc, pos - start);
+  const configSchema = await loadSchema(api);
+  const node = configSchema.keys({ ...keyContext, siblings: { ...keyContext.siblings } }).get(match[1]);
   if (!node) return null;
-  return { pos: pos - start, end: pos - start + found[1].length, above: true, create: () => ({ dom: hint(known.describe(node)) }) };
+  return { pos: pos - start, end: pos - start + match[1].length, above: true, create: () => ({ dom: hint(configSchema.describe(node)) }) };
 });
 
 export class Editor {
-  /** `changed()` is called with everything that is typed; `others()`: see `completion`. */
+  /** Calls `changed()` after every edit. For `others()`, see `completion`. */
   constructor(parent, { api, nonce, changed, others }) {
-    this.states = new Map(); // by file: text, cursor and what can be undone
+    this.states = new Map(); // file name → text, cursor and undo history
     this.name = null;
     this.extensions = (isReadOnly) => [
       lineNumbers(), foldGutter(), lintGutter(), highlightActiveLine(), highlightActiveLineGutter(), drawSelection(), history(),
       indentOnInput(), indentUnit.of("  "), bracketMatching(), closeBrackets(), highlightSelectionMatches(), yaml(),
-      autocompletion({ override: [completion(api, others)], icons: false }), hints(api), syntaxHighlighting(COLOURS), LOOK,
+      autocompletion({ override: [completion(api, others)], icons: false }), hints(api), syntaxHighlighting(COLOURS), THEME,
       EditorView.lineWrapping, EditorView.cspNonce.of(nonce), EditorState.readOnly.of(isReadOnly),
-      EditorView.contentAttributes.of({ "aria-label": "Text of the file", tabindex: "0", spellcheck: "false", autocapitalize: "off", autocorrect: "off" }),
+      EditorView.contentAttributes.of({ "aria-label": "File contents", tabindex: "0", spellcheck: "false", autocapitalize: "off", autocorrect: "off" }),
       keymap.of([
         ...closeBracketsKeymap, ...defaultKeymap, ...searchKeymap, ...historyKeymap, ...foldKeymap, ...completionKeymap, ...lintKeymap,
         indentWithTab, // Escape, then Tab leaves the editor
@@ -102,17 +102,17 @@ export class Editor {
     this.view = new EditorView({ parent, state: EditorState.create({ extensions: this.extensions(true) }) });
   }
 
-  /** Show a file; what was typed, and where, is as it was left. */
+  /** Shows a file, and restores its cursor and undo history if its text is unchanged. */
   open(name, text, { isReadOnly }) {
     if (this.name !== null) this.states.set(this.name, { state: this.view.state, isReadOnly: this.isReadOnly });
-    const known = this.states.get(name);
-    const isSame = known && known.isReadOnly === isReadOnly && known.state.doc.toString() === text;
-    this.view.setState(isSame ? known.state : EditorState.create({ doc: text, extensions: this.extensions(isReadOnly) }));
+    const saved = this.states.get(name);
+    const isSame = saved && saved.isReadOnly === isReadOnly && saved.state.doc.toString() === text;
+    this.view.setState(isSame ? saved.state : EditorState.create({ doc: text, extensions: this.extensions(isReadOnly) }));
     this.name = name;
     this.isReadOnly = isReadOnly;
   }
 
-  /** Mark these faults of the file that is open. */
+  /** Marks errors and warnings in the open file. */
   show(faults) {
     const { state } = this.view;
     this.view.dispatch(setDiagnostics(state, faults.map((fault) => {
@@ -126,7 +126,7 @@ export class Editor {
     })));
   }
 
-  /** Put the cursor there. */
+  /** Moves the cursor to a line and column. */
   goTo(lineNumber, column) {
     const { state } = this.view;
     const line = state.doc.line(Math.min(Math.max(lineNumber, 1), state.doc.lines));

@@ -1,28 +1,28 @@
-// Where in a configuration a place is, and what the JSON Schema says of it: for completion and hints.
+// Finds the key path at a position in a YAML configuration and looks it up in the JSON Schema, for completion and hints.
 
 const ITEM = Symbol("item");
 const KEY = /^("([^"]*)"|'([^']*)'|[^\s:#{}[\],"'-][^:#{}[\],]*?|-?[\w.*][^:#{}[\],]*?)\s*:(?:\s+(.*))?$/;
 const NAMED = { link: "links", server: "links", use: "templates", scan: "scan", uplink: "uplinks" };
 
-/** What a line begins: list items and a key, each with its column. */
+/** Returns the list items and the key that a line starts, each with its column. */
 function partsOf(text) {
   const start = /^\s*(?:-\s+)*/.exec(text)[0];
   const parts = [...start.matchAll(/-/g)].map((dash) => ({ column: dash.index, key: ITEM }));
-  const found = KEY.exec(text.slice(start.length).replace(/\s+#.*$/, ""));
-  if (found) parts.push({ column: start.length, key: found[2] ?? found[3] ?? found[1], value: found[4] ?? "" });
+  const match = KEY.exec(text.slice(start.length).replace(/\s+#.*$/, ""));
+  if (match) parts.push({ column: start.length, key: match[2] ?? match[3] ?? match[1], value: match[4] ?? "" });
   return parts;
 }
 
-const plain = (text) => text.trim().replace(/,$/, "").replace(/^["']|["']$/g, "");
+const unquote = (text) => text.trim().replace(/,$/, "").replace(/^["']|["']$/g, "");
 
-/** The keys that lead to what stands in braces before `text` ends, and those beside it there. */
-function inBraces(text) {
+/** Parses YAML flow collections: returns those still open at the end of `text`, with their sibling keys, and the last word. */
+function parseFlow(text) {
   const levels = [];
   let word = "";
   let quote = "";
-  const note = () => {
+  const recordPair = () => {
     const match = /^\s*(.+?)\s*:\s*(.*)$/.exec(word);
-    if (match && levels.length) levels.at(-1).siblings[plain(match[1])] = plain(match[2]);
+    if (match && levels.length) levels.at(-1).siblings[unquote(match[1])] = unquote(match[2]);
     word = "";
   };
   for (const character of text) {
@@ -33,48 +33,48 @@ function inBraces(text) {
       quote = character;
       word += character;
     } else if (character === "{" || character === "[") {
-      levels.push({ key: plain(word.replace(/:\s*$/, "")), isList: character === "[", siblings: {} });
+      levels.push({ key: unquote(word.replace(/:\s*$/, "")), isList: character === "[", siblings: {} });
       word = "";
     } else if (character === "}" || character === "]") {
-      note();
+      recordPair();
       levels.pop();
-    } else if (character === ",") note();
+    } else if (character === ",") recordPair();
     else word += character;
   }
   return { levels, word };
 }
 
-/** What leads to a place: keys from the top, what stands beside it, and the key whose value it is in, if any. */
+/** Returns the key path to a position, its sibling keys, and the key whose value contains it, if any. */
 export function contextAt(document, position) {
   const line = document.lineAt(position);
   const before = line.text.slice(0, position - line.from);
   const start = /^\s*(?:-\s+)*/.exec(before)[0];
-  const own = partsOf(before);
-  const key = own.length && own.at(-1).key !== ITEM ? own.pop() : null;
+  const lineParts = partsOf(before);
+  const key = lineParts.length && lineParts.at(-1).key !== ITEM ? lineParts.pop() : null;
   const path = [];
   let siblings = {};
   let column = start.length;
   let isItem = false;
   const climb = (parts) => {
     for (const part of parts.reverse()) {
-      const isList = isItem && part.key !== ITEM && part.column === column; // a list may stand as far left as its key
+      const isList = isItem && part.key !== ITEM && part.column === column; // a list may have the same indentation as its key
       if (part.column < column || isList) {
         path.unshift(part.key);
         column = part.column;
         isItem = part.key === ITEM;
-      } else if (part.column === column && !path.length && part.key !== ITEM) siblings[part.key] = plain(part.value);
+      } else if (part.column === column && !path.length && part.key !== ITEM) siblings[part.key] = unquote(part.value);
     }
   };
-  climb(own);
+  climb(lineParts);
   for (let number = line.number - 1; number > 0 && (column > 0 || isItem || !path.length); number -= 1) {
     climb(partsOf(document.line(number).text));
   }
   for (let number = line.number + 1; number <= document.lines; number += 1) {
     const parts = partsOf(document.line(number).text);
     if (parts.some((part) => part.column < start.length)) break;
-    for (const part of parts) if (part.column === start.length && part.key !== ITEM) siblings[part.key] = plain(part.value);
+    for (const part of parts) if (part.column === start.length && part.key !== ITEM) siblings[part.key] = unquote(part.value);
   }
-  const { levels, word } = inBraces(before.slice(start.length));
+  const { levels, word } = parseFlow(before.slice(start.length));
   if (!levels.length) return { path, siblings, valueOf: key && key.key };
   for (const level of levels) {
     if (level.key) path.push(level.key);
@@ -82,7 +82,7 @@ export function contextAt(document, position) {
   }
   siblings = levels.at(-1).siblings;
   const match = /^\s*(.+?)\s*:(\s.*)?$/.exec(word);
-  return { path, siblings, valueOf: match ? plain(match[1]) : levels.at(-1).isList ? levels.at(-1).key : null };
+  return { path, siblings, valueOf: match ? unquote(match[1]) : levels.at(-1).isList ? levels.at(-1).key : null };
 }
 
 // The schema
@@ -92,20 +92,20 @@ export class Schema {
     this.root = root;
   }
 
-  /** Every form that a part can have, without references. */
+  /** Returns all alternatives of a schema node, with references resolved. */
   #forms(node, depth = 0) {
     if (!node || typeof node !== "object" || depth > 12) return [];
     if (node.$ref) {
-      const target = node.$ref.slice(2).split("/").reduce((place, part) => place?.[part], this.root);
+      const target = node.$ref.slice(2).split("/").reduce((parent, part) => parent?.[part], this.root);
       return this.#forms(target, depth + 1).map((form) => ({ ...form, description: node.description || form.description }));
     }
-    const several = node.anyOf || node.oneOf;
-    if (!several) return [node];
-    return several.flatMap((one) => this.#forms(one, depth + 1))
+    const alternatives = node.anyOf || node.oneOf;
+    if (!alternatives) return [node];
+    return alternatives.flatMap((alternative) => this.#forms(alternative, depth + 1))
       .map((form) => ({ ...form, description: node.description || form.description }));
   }
 
-  #below(forms, part) {
+  #children(forms, part) {
     return forms.flatMap((form) => {
       if (part === ITEM) return this.#forms(form.items);
       const named = form.properties?.[part];
@@ -113,46 +113,46 @@ export class Schema {
     });
   }
 
-  /** Without the forms that what stands beside it excludes, such as those of another driver. */
-  #fitting(forms, siblings) {
-    const faults = forms.map((form) => Object.entries(siblings).filter(([key, value]) => {
-      const known = form.properties?.[key];
-      if (!known) return form.additionalProperties === false;
-      const words = known.enum || (known.const === undefined ? null : [known.const]);
-      return words && value && !words.map(String).includes(value);
+  /** Returns the alternatives that best match the sibling keys. This excludes those of another driver, for example. */
+  #matching(forms, siblings) {
+    const mismatches = forms.map((form) => Object.entries(siblings).filter(([key, value]) => {
+      const property = form.properties?.[key];
+      if (!property) return form.additionalProperties === false;
+      const allowed = property.enum || (property.const === undefined ? null : [property.const]);
+      return allowed && value && !allowed.map(String).includes(value);
     }).length);
-    const least = Math.min(...faults);
-    return forms.filter((_, index) => faults[index] === least);
+    const least = Math.min(...mismatches);
+    return forms.filter((_, index) => mismatches[index] === least);
   }
 
-  /** What a mapping at this place can have: key → what the schema says of it. */
+  /** Returns the keys allowed in the mapping at a path: key → schema node. */
   keys({ path, siblings }) {
-    const forms = path.reduce((found, part) => this.#below(found, part), this.#forms(this.root));
+    const forms = path.reduce((parents, part) => this.#children(parents, part), this.#forms(this.root));
     const keys = new Map();
-    for (const form of this.#fitting(forms.filter((one) => one.properties), siblings)) {
+    for (const form of this.#matching(forms.filter((form) => form.properties), siblings)) {
       for (const [key, node] of Object.entries(form.properties)) if (!keys.has(key)) keys.set(key, node);
     }
     return keys;
   }
 
-  /** Words that can stand behind a key. */
+  /** Returns the literal values that a schema node allows. */
   values(node) {
     return this.#forms(node).flatMap((form) => form.enum || (form.const !== undefined ? [form.const] : form.type === "boolean" ? [true, false] : []))
       .filter((value) => value !== null).map(String);
   }
 
-  /** In words, for people. */
+  /** Returns a human-readable description of a schema node. */
   describe(node) {
     const forms = this.#forms(node);
     const kinds = [...new Set(forms.flatMap((form) => form.type || []))].filter((kind) => kind !== "null");
-    const words = this.values(node);
-    const notes = [words.length ? words.join(", ") : kinds.join(" or ")];
+    const literals = this.values(node);
+    const notes = [literals.length ? literals.join(", ") : kinds.join(" or ")];
     if (node.default !== undefined && node.default !== null) notes.push(`default ${JSON.stringify(node.default)}`);
     return { text: node.description || forms.find((form) => form.description)?.description || "", notes: notes.filter(Boolean).join("; ") };
   }
 }
 
-/** Names that these files give to links, scan classes …, for keys that take one. */
+/** Returns the names of links, scan classes and so on that the texts define, if `key` takes such a name. */
 export const namesFor = (key, texts) => (NAMED[key] ? [...new Set(texts.flatMap((text) => namesIn(NAMED[key], text)))] : []);
 
 function namesIn(section, text) {
@@ -160,12 +160,12 @@ function namesIn(section, text) {
   let isInside = false;
   let column = null;
   for (const line of text.split("\n")) {
-    const part = partsOf(line).find((one) => one.key !== ITEM);
+    const part = partsOf(line).find((candidate) => candidate.key !== ITEM);
     if (!part) continue;
     if (part.column === 0) {
       isInside = part.key === section;
       column = null;
-      if (isInside) names.push(...Object.keys(inBraces(part.value.replace(/\}\s*$/, ",")).levels[0]?.siblings || {}));
+      if (isInside) names.push(...Object.keys(parseFlow(part.value.replace(/\}\s*$/, ",")).levels[0]?.siblings || {}));
     } else if (isInside && part.column === (column ??= part.column)) names.push(part.key);
   }
   return names;

@@ -1,22 +1,22 @@
-// The page Configuration: files and drafts, faults while typing, and applying on trial.
+// The Configuration page: files and drafts, validation while typing, and applying a change with confirmation.
 
 import { api, guard, timeText } from "./console.js";
 import { Editor } from "./configuration-editor.js";
-import { askToApply, askWhichVersion, showRevisions, showSecrets } from "./configuration-dialogs.js";
+import { reviewAndApply, showMergeDialog, showRevisions, showSecrets } from "./configuration-dialogs.js";
 import { element } from "./elements.js";
 
-const PAUSE_MS = 600; // after typing, before it is checked and kept as a draft
-const LOOK_MS = 10000; // for what others change
-const TRIAL_MS = 1000;
-const CONNECTIONS_MAX = 40; // that a browser or a proxy may have kept open
+const DEBOUNCE_MS = 600; // delay between the last keystroke and validating and saving the draft
+const POLL_MS = 10000; // poll interval for changes by other users
+const PENDING_POLL_MS = 1000;
+const CONNECTIONS_MAX = 40; // most connections that a browser or proxy is assumed to keep open
 const REMARKS_SHOWN = 5;
-const LOOK_AGAIN_MS = 2000; // while the gateway does not answer
+const RETRY_MS = 2000; // retry delay while the gateway is not responding
 
-const place = document.querySelector(".editing");
-const user = place.dataset.user;
-const PROVES = "forwarded" in place.dataset
-  ? " Keep uses a new connection. This shows that the proxy still reaches the console, but not that other browsers reach the proxy."
-  : " Keep uses a new connection, which shows that the console can still be reached.";
+const container = document.querySelector(".editing");
+const user = container.dataset.user;
+const CONFIRM_HINT = "forwarded" in container.dataset
+  ? " Confirming opens a new connection. This checks that the proxy can still reach the console, but not that other browsers can reach the proxy."
+  : " Confirming opens a new connection to check that the console is still reachable.";
 const list = document.getElementById("files");
 const verdict = document.getElementById("verdict");
 const review = document.getElementById("review");
@@ -25,18 +25,18 @@ const remove = document.getElementById("delete-file");
 const files = new Map(); // name → { disk, text, digest, base, readOnly }; disk null: a new file; text null: to be deleted
 let faults = [];
 let checks = 0;
-let view = null; // as GET config says
-let pause;
-let checking;
-let checkTook = 0; // ms: where it takes long it is not done with every word
+let view = null; // the last response to GET config
+let debounceTimer;
+let checkTimer;
+let checkDurationMs = 0; // duration of the last check; the next one is delayed by as much, so slow checks run less often
 let current = null;
-let secretsOf = null; // number of an earlier configuration whose secrets are to come back
+let secretsOf = null; // number of the revision whose secrets are to be restored
 let isSaving = Promise.resolve();
 
-/** Texts of the files that are not open. */
+/** Returns the texts of the files that are not open. */
 const others = () => [...files].filter(([name, file]) => name !== current && file.text).map(([, file]) => file.text);
 
-const editor = new Editor(document.getElementById("editor"), { api, nonce: place.dataset.nonce, changed: typed, others });
+const editor = new Editor(document.getElementById("editor"), { api, nonce: container.dataset.nonce, changed: onEdit, others });
 const pathOf = (name) => name.split("/").map(encodeURIComponent).join("/");
 
 // Files
@@ -48,55 +48,55 @@ const basis = () => Object.fromEntries([...files].filter(([, file]) => isChanged
 async function load(name) {
   const file = files.get(name);
   if (file.isLoaded) return file;
-  const found = await api("GET", `config/files/${pathOf(name)}`);
-  Object.assign(file, { disk: found.text, text: found.text, digest: found.digest, base: found.digest, isLoaded: true });
+  const response = await api("GET", `config/files/${pathOf(name)}`);
+  Object.assign(file, { disk: response.text, text: response.text, digest: response.digest, base: response.digest, isLoaded: true });
   return file;
 }
 
 async function open(name, fault = null) {
   if (!files.has(name)) return;
-  take();
+  syncFromEditor();
   const file = await load(name);
   current = name;
   document.getElementById("file-name").textContent = name;
-  editor.open(name, file.text ?? "", { isReadOnly: Boolean(file.readOnly) || file.text === null || isOnTrial() });
+  editor.open(name, file.text ?? "", { isReadOnly: Boolean(file.readOnly) || file.text === null || isOwnChangePending() });
   showFiles();
   showFaults();
   if (fault) editor.goTo(fault.line, fault.column);
 }
 
-/** What stands in the editor is the text of its file. */
-function take() {
+/** Copies the editor's text to the entry of the open file. */
+function syncFromEditor() {
   const file = files.get(current);
   if (file?.isLoaded && file.text !== null) file.text = editor.text;
 }
 
-function typed() {
-  clearTimeout(pause);
+function onEdit() {
+  clearTimeout(debounceTimer);
   verdict.textContent = "…";
-  pause = setTimeout(settle, PAUSE_MS);
+  debounceTimer = setTimeout(flushEdits, DEBOUNCE_MS);
 }
 
-function settle() {
-  take();
+function flushEdits() {
+  syncFromEditor();
   showFiles();
   save();
-  clearTimeout(checking);
-  checking = setTimeout(check, checkTook);
+  clearTimeout(checkTimer);
+  checkTimer = setTimeout(check, checkDurationMs);
 }
 
 function showFiles() {
-  const wrong = new Set(faults.filter((fault) => !fault.isWarning).map((fault) => fault.file));
+  const filesWithErrors = new Set(faults.filter((fault) => !fault.isWarning).map((fault) => fault.file));
   list.replaceChildren(...[...files].map(([name, file]) => {
-    const words = [file.text === null && file.isLoaded ? "deleted" : file.disk === null ? "new" : isChanged(file) ? "changed" : "", wrong.has(name) ? "faults" : ""];
-    const mark = words.filter(Boolean).join(", ");
+    const marks = [file.text === null && file.isLoaded ? "deleted" : file.disk === null ? "new" : isChanged(file) ? "changed" : "", filesWithErrors.has(name) ? "errors" : ""];
+    const mark = marks.filter(Boolean).join(", ");
     const button = element("button", { type: "button", "aria-current": name === current ? "true" : null, onclick: () => open(name) }, name,
-      mark ? element("span", { className: wrong.has(name) ? "mark bad" : "mark" }, ` ${mark}`) : null);
+      mark ? element("span", { className: filesWithErrors.has(name) ? "mark bad" : "mark" }, ` ${mark}`) : null);
     return element("li", {}, button);
   }));
   const file = files.get(current);
-  undo.hidden = !file || !isChanged(file) || isOnTrial();
-  remove.hidden = !file || file.text === null || file.disk === null || Boolean(file.readOnly) || isOnTrial() || current === "gateway.yaml";
+  undo.hidden = !file || !isChanged(file) || isOwnChangePending();
+  remove.hidden = !file || file.text === null || file.disk === null || Boolean(file.readOnly) || isOwnChangePending() || current === "gateway.yaml";
   review.disabled = (!Object.keys(changes()).length && secretsOf === null) || Boolean(view?.read_only) || Boolean(view?.change);
 }
 
@@ -104,7 +104,7 @@ document.getElementById("new-file").onclick = () => {
   const name = prompt("Name of the new file, such as devices/press.yaml")?.trim();
   if (!name) return;
   if (!files.has(name)) files.set(name, { disk: null, text: "", digest: "", base: "", isLoaded: true, readOnly: "" });
-  open(name).then(settle);
+  open(name).then(flushEdits);
 };
 
 undo.onclick = async () => {
@@ -114,7 +114,7 @@ undo.onclick = async () => {
   else Object.assign(file, { text: file.disk, base: file.digest });
   current = null;
   await open(file.disk === null ? files.keys().next().value : name);
-  settle();
+  flushEdits();
 };
 
 remove.onclick = async () => {
@@ -122,18 +122,18 @@ remove.onclick = async () => {
   current = null;
   files.get(name).text = null;
   await open(name);
-  settle();
+  flushEdits();
 };
 
-// Faults
+// Validation
 
 async function check() {
   const number = ++checks;
-  const began = performance.now();
+  const startedAt = performance.now();
   try {
-    const found = await api("POST", "config/check", { files: changes() });
+    const response = await api("POST", "config/check", { files: changes() });
     if (number !== checks) return;
-    faults = found.warnings.map((one) => ({ ...one, isWarning: true }));
+    faults = response.warnings.map((warning) => ({ ...warning, isWarning: true }));
   } catch (error) {
     if (number !== checks) return;
     if (error.status === 503) {
@@ -142,19 +142,19 @@ async function check() {
     }
     faults = error.problem?.faults || [{ text: error.message }];
   }
-  checkTook = performance.now() - began;
+  checkDurationMs = performance.now() - startedAt;
   showFaults();
   showFiles();
 }
 
 function showFaults() {
   const errors = faults.filter((fault) => !fault.isWarning).length;
-  verdict.textContent = errors ? `${errors} ${errors === 1 ? "fault" : "faults"}` : faults.length ? `No faults, ${faults.length} to look at` : "No faults";
+  verdict.textContent = errors ? `${errors} ${errors === 1 ? "error" : "errors"}` : faults.length ? `No errors, ${faults.length} ${faults.length === 1 ? "warning" : "warnings"}` : "No errors";
   verdict.className = errors ? "bad" : "hint";
   editor.show(faults.filter((fault) => fault.file === current && fault.line));
-  const places = document.getElementById("faults");
-  places.hidden = !faults.length;
-  places.replaceChildren(...faults.slice(0, 50).map((fault) => element("li", {}, element("button", {
+  const errorList = document.getElementById("faults");
+  errorList.hidden = !faults.length;
+  errorList.replaceChildren(...faults.slice(0, 50).map((fault) => element("li", {}, element("button", {
     type: "button", className: fault.isWarning ? "uncertain" : "bad", onclick: () => open(fault.file, fault),
   }, fault.text))));
 }
@@ -162,10 +162,10 @@ function showFaults() {
 // Drafts: they survive a closed tab and an ended session
 
 function save() {
-  if (isOnTrial()) return;
+  if (isOwnChangePending()) return;
   const draft = { files: changes(), based_on: basis() };
   isSaving = isSaving.then(() => api("PUT", "config/draft", draft)).catch((error) => {
-    notice("draft", "uncertain", `What you type is not kept: ${error.message}.`);
+    notice("draft", "uncertain", `Your draft could not be saved: ${error.message}.`);
   });
 }
 
@@ -181,51 +181,51 @@ async function openDraft() {
 
 guard(() => Object.keys(changes()).length > 0);
 
-// What others do, and what is on trial
+// Changes by other users, and changes pending confirmation
 
-const isOnTrial = () => view?.change?.by === user;
+const isOwnChangePending = () => view?.change?.by === user;
 
-async function look() {
+async function poll() {
   const before = view;
   try {
     view = await api("GET", "config");
   } catch (error) {
     const isRestart = view?.change?.restart_for?.length && error.status === 503;
-    const moved = view?.change ? " If the new configuration gives the console another address, open that address and keep it there." : "";
+    const moved = view?.change ? " If the new configuration gives the console another address, open that address and confirm it there." : "";
     notice("gone", isRestart ? "uncertain" : "bad", isRestart ? "The gateway is restarting …" : `${error.message}.${moved}`);
-    if (view?.change) setTimeout(look, LOOK_AGAIN_MS);
+    if (view?.change) setTimeout(poll, RETRY_MS);
     return;
   }
   notice("gone");
-  take();
-  const there = new Map(view.files.map((file) => [file.name, file]));
-  for (const [name, { digest, read_only: readOnly }] of there) {
+  syncFromEditor();
+  const onDisk = new Map(view.files.map((file) => [file.name, file]));
+  for (const [name, { digest, read_only: readOnly }] of onDisk) {
     const file = files.get(name);
     if (!file) files.set(name, { readOnly, digest, isLoaded: false });
     else if (file.digest !== digest) await refresh(name, file, digest);
   }
   for (const [name, file] of files) {
-    if (there.has(name) || file.disk === null) continue;
+    if (onDisk.has(name) || file.disk === null) continue;
     if (isChanged(file) && file.text !== null) Object.assign(file, { disk: null, digest: "" });
     else files.delete(name);
   }
-  notice("read-only", "uncertain", view.read_only && `Nothing can be applied here: ${view.read_only}.`);
-  if (before?.change && !view.change) await ended(before.change);
+  notice("read-only", "uncertain", view.read_only && `The configuration is read-only: ${view.read_only}.`);
+  if (before?.change && !view.change) await onChangeEnded(before.change);
   showConflicts();
-  showTrial();
+  showPending();
   showFiles();
 }
 
-/** Somebody has changed it. Who has not typed anything sees the new text. */
+/** Reloads a file that changed on disk. The editor shows the new text unless it has local edits. */
 async function refresh(name, file, digest) {
   const wasChanged = isChanged(file);
   file.digest = digest;
   if (!file.isLoaded) return;
-  const found = await api("GET", `config/files/${pathOf(name)}`);
-  file.disk = found.text;
-  file.digest = found.digest;
+  const response = await api("GET", `config/files/${pathOf(name)}`);
+  file.disk = response.text;
+  file.digest = response.digest;
   if (wasChanged && file.text !== file.disk) return;
-  Object.assign(file, { text: found.text, base: found.digest });
+  Object.assign(file, { text: response.text, base: response.digest });
   if (name === current) {
     current = null;
     await open(name);
@@ -234,12 +234,12 @@ async function refresh(name, file, digest) {
 
 function showConflicts() {
   const names = [...files].filter(([, file]) => isChanged(file) && file.base !== file.digest).map(([name]) => name);
-  notice("conflict", "uncertain", names.length && `Somebody else has changed ${names.join(", ")} since you began.`, [
-    ["Compare the versions", () => askWhichVersion(names.map((name) => [name, files.get(name)]), settleVersions)],
+  notice("conflict", "uncertain", names.length && `Another user has changed ${names.join(", ")} since you started editing.`, [
+    ["Compare versions", () => showMergeDialog(names.map((name) => [name, files.get(name)]), applyMerge)],
   ]);
 }
 
-async function settleVersions(name, text, digest) {
+async function applyMerge(name, text, digest) {
   const file = files.get(name);
   Object.assign(file, { text, base: digest });
   if (text === null && file.disk === null) files.delete(name);
@@ -248,13 +248,13 @@ async function settleVersions(name, text, digest) {
     await open(files.has(name) ? name : files.keys().next().value);
   }
   showConflicts();
-  settle();
+  flushEdits();
 }
 
-async function ended(change) {
+async function onChangeEnded(change) {
   if (change.restart_for.length) document.getElementById("restart-pending")?.remove();
-  const went = view.reverted && view.reverted.applied_ms === change.applied_ms;
-  if (went && change.by === user) await openDraft();
+  const wasRolledBack = view.reverted && view.reverted.applied_ms === change.applied_ms;
+  if (wasRolledBack && change.by === user) await openDraft();
   showRevisions({ open: reopen });
   if (current) {
     const name = current;
@@ -264,40 +264,40 @@ async function ended(change) {
   check();
 }
 
-function trialText(change) {
-  const head = `A configuration by ${change.by} is on trial${change.why && `: ${change.why}`}.`;
+function pendingText(change) {
+  const head = `A configuration change by ${change.by} is pending confirmation${change.why && `: ${change.why}`}.`;
   if (change.phase === "rolling back") return `${head} Rolling back to the previous configuration …`;
-  if (change.phase === "restarting") return `${head} The gateway restarts to try the changes to ${change.restart_for.join(", ")} …`;
+  if (change.phase === "restarting") return `${head} The gateway is restarting to apply the changes to ${change.restart_for.join(", ")} …`;
   const left = `${Math.floor(change.left_s / 60)}:${String(change.left_s % 60).padStart(2, "0")}`;
   return [
     head,
-    `The previous configuration returns in ${left}.`,
-    change.problems.length && `Worse than before: ${change.problems.join("; ")}.`,
+    `The new configuration rolls back in ${left}${change.is_confirmed ? "" : " unless you confirm it"}.`,
+    change.problems.length && `New problems: ${change.problems.join("; ")}.`,
     change.awaited.length && `Waiting: ${change.awaited.slice(0, REMARKS_SHOWN).join("; ")}.`,
-    change.is_confirmed ? "It is confirmed, and is kept as soon as everything works as before." : PROVES.trim(),
+    change.is_confirmed ? "Your confirmation takes effect as soon as everything works as before." : CONFIRM_HINT.trim(),
   ].filter(Boolean).join(" ");
 }
 
-function trialActions(change) {
+function pendingActions(change) {
   if (change.phase !== "observing") return [];
-  const hasDoubts = change.problems.length || (change.is_confirmed && change.awaited.length);
+  const canOverride = change.problems.length || (change.is_confirmed && change.awaited.length);
   return [
-    !change.is_confirmed && ["Keep", () => act(() => confirm({}))],
-    hasDoubts && ["Keep anyway", () => act(() => confirm({ anyway: true }))],
+    !change.is_confirmed && ["Confirm", () => act(() => confirm({}))],
+    canOverride && ["Confirm anyway", () => act(() => confirm({ anyway: true }))],
     ["Roll back", () => act(() => api("POST", "config/rollback", {}))],
   ].filter(Boolean);
 }
 
-function showTrial() {
+function showPending() {
   const { change, reverted } = view;
-  notice("trial", "uncertain", change && trialText(change), change ? trialActions(change) : []);
-  const aside = reverted?.aside?.length ? ` Edits made by hand during the trial are in ${reverted.aside.join(", ")}.` : "";
+  notice("trial", "uncertain", change && pendingText(change), change ? pendingActions(change) : []);
+  const savedEdits = reverted?.aside?.length ? ` Edits made on disk during the confirmation period were saved in ${reverted.aside.join(", ")}.` : "";
   notice("reverted", "uncertain", !change && reverted && `The configuration that ${reverted.by} applied at ${timeText(reverted.applied_ms)} `
-    + `was rolled back: ${reverted.why}.${aside}${reverted.by === user && Object.keys(changes()).length ? " Your text is still here." : ""}`);
-  if (change) setTimeout(look, TRIAL_MS);
+    + `was rolled back: ${reverted.why}.${savedEdits}${reverted.by === user && Object.keys(changes()).length ? " Your edits are still in the editor." : ""}`);
+  if (change) setTimeout(poll, PENDING_POLL_MS);
 }
 
-/** Over a new connection: the console closes each older one that this is sent over, until the browser opens one. */
+/** Confirms over a new connection. The console closes each older connection that is used, so retry until the browser opens one. */
 async function confirm(content) {
   for (let left = CONNECTIONS_MAX; ; left -= 1) {
     try {
@@ -316,21 +316,21 @@ async function act(work) {
   } catch (error) {
     notice("act", "bad", `${error.message}.`);
   }
-  await look();
+  await poll();
 }
 
 review.onclick = async () => {
-  clearTimeout(pause);
-  settle();
+  clearTimeout(debounceTimer);
+  flushEdits();
   await isSaving;
-  await askToApply({ files: changes(), basis: basis(), secretsOf }, async () => {
+  await reviewAndApply({ files: changes(), basis: basis(), secretsOf }, async () => {
     secretsOf = null;
-    await look();
+    await poll();
     if (current) await open(current);
   });
 };
 
-/** Another configuration in the editor: nothing is taken over yet. */
+/** Loads texts into the editor as a draft, without applying them. */
 async function reopen(texts, revision = null) {
   secretsOf = revision;
   for (const [name, text] of Object.entries(texts)) {
@@ -340,23 +340,23 @@ async function reopen(texts, revision = null) {
   const name = Object.keys(texts)[0] ?? current;
   current = null;
   await open(name);
-  settle();
+  flushEdits();
 }
 
-// What a scan or an import has found
+// Results of scans and imports
 
 document.getElementById("find").onclick = async () => (await import("./discovery.js")).scan();
 document.getElementById("import").onclick = async () => (await import("./discovery.js")).importFile();
 
-async function openFound(job) {
-  history.replaceState(null, "", location.pathname); // a page that is loaded again shows the draft
+async function openJobResult(job) {
+  history.replaceState(null, "", location.pathname); // a reload then shows the draft
   try {
-    const found = await api("POST", `jobs/${job}/draft`, { files: changes() });
-    const names = Object.keys(found.files);
-    const more = found.remarks.length - REMARKS_SHOWN;
-    const remarks = [...found.remarks.slice(0, REMARKS_SHOWN), more > 0 && `${more} more remarks are on the page Jobs`].filter(Boolean).map((one) => ` ${one}.`).join("");
-    if (names.length) await reopen(found.files);
-    notice("found", "", (names.length ? `What was found is in ${names.join(" and ")}. Look through it, then apply it.` : "Nothing new was found.") + remarks,
+    const response = await api("POST", `jobs/${job}/draft`, { files: changes() });
+    const names = Object.keys(response.files);
+    const more = response.remarks.length - REMARKS_SHOWN;
+    const remarks = [...response.remarks.slice(0, REMARKS_SHOWN), more > 0 && `${more} more remarks are on the Jobs page`].filter(Boolean).map((remark) => ` ${remark}.`).join("");
+    if (names.length) await reopen(response.files);
+    notice("found", "", (names.length ? `The results are in ${names.join(" and ")}. Review them, then apply the changes.` : "Nothing new was found.") + remarks,
       [["Close", () => notice("found")]]);
   } catch (error) {
     notice("found", "bad", `${error.message}.`);
@@ -367,17 +367,17 @@ async function openFound(job) {
 
 const notices = new Map();
 
-/** One line of a kind; without a text it goes. Its buttons stay where they are while only the text changes. */
+/** Shows the notice of a kind, or removes it if `text` is empty. Its buttons are reused if only the text changes. */
 function notice(kind, level, text = "", actions = []) {
-  const known = notices.get(kind);
+  const existing = notices.get(kind);
   const labels = actions.map(([label]) => label).join("|");
   if (!text) {
-    known?.line.remove();
+    existing?.line.remove();
     notices.delete(kind);
-  } else if (known?.labels === labels) {
-    known.line.firstChild.textContent = text;
+  } else if (existing?.labels === labels) {
+    existing.line.firstChild.textContent = text;
   } else {
-    known?.line.remove();
+    existing?.line.remove();
     const buttons = actions.map(([label, run]) => element("button", { type: "button", onclick: run }, label));
     const line = element("div", { className: `notice ${level}` }, element("span", {}, text),
       buttons.length ? element("div", { className: "actions" }, buttons) : null);
@@ -386,15 +386,15 @@ function notice(kind, level, text = "", actions = []) {
   }
 }
 
-// Begin
+// Startup
 
-await look();
+await poll();
 await openDraft();
 showConflicts();
 await open(files.has("gateway.yaml") ? "gateway.yaml" : files.keys().next().value);
 const job = new URLSearchParams(location.search).get("found");
-if (job) await openFound(job);
+if (job) await openJobResult(job);
 showRevisions({ open: reopen });
-showSecrets(() => look().then(check));
+showSecrets(() => poll().then(check));
 check();
-setInterval(() => { if (!document.hidden && !view?.change) look(); }, LOOK_MS);
+setInterval(() => { if (!document.hidden && !view?.change) poll(); }, POLL_MS);

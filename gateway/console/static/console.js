@@ -1,9 +1,9 @@
-// What all pages do: live values, requests to the API, parts that load themselves anew, and how times are shown.
+// Shared by all pages: live values, API requests, periodic refresh of page sections, and time formatting.
 
 import htmx from "./vendor/htmx.js";
 import "./horn.js";
 import { toJson } from "./json.js";
-import { findPlaces, isLive, onLive, start } from "./live.js";
+import { findWidgets, isLive, onLive, start } from "./live.js";
 import { renew } from "./session.js";
 import { timeText, zoneChoice } from "./texts.js";
 
@@ -20,33 +20,33 @@ export const base = new URL(body.dataset.base || "./", location.href);
  */
 export async function api(method, path, content, { parse = JSON.parse, isRetry = false } = {}) {
   const headers = { "X-CSRF-Token": body.dataset.csrf };
-  const isPlain = content === undefined || content instanceof Blob;
-  if (!isPlain) headers["Content-Type"] = "application/json";
-  const text = isPlain ? content : toJson(content);
+  const isRaw = content === undefined || content instanceof Blob;
+  if (!isRaw) headers["Content-Type"] = "application/json";
+  const text = isRaw ? content : toJson(content);
   let response;
   try {
     response = await fetch(new URL(`api/v1/${path}`, base), { method, headers, body: text });
   } catch {
-    throw Object.assign(new Error("the console does not answer"), { status: 0, problem: {} });
+    throw Object.assign(new Error("the console is not responding"), { status: 0, problem: {} });
   }
-  const found = response.status === 204 ? null : parse(await response.text());
-  if (!isRetry && (response.status === 401 || found?.field === "X-CSRF-Token")) {
+  const parsed = response.status === 204 ? null : parse(await response.text());
+  if (!isRetry && (response.status === 401 || parsed?.field === "X-CSRF-Token")) {
     await renew();
     return api(method, path, content, { parse, isRetry: true });
   }
-  if (!response.ok) throw Object.assign(new Error(found.detail || found.title), { status: response.status, problem: found });
-  return found;
+  if (!response.ok) throw Object.assign(new Error(parsed.detail || parsed.title), { status: response.status, problem: parsed });
+  return parsed;
 }
 
-// Times: <time data-ms> is written by the console in the plant's zone.
+// The server renders <time data-ms> in the plant's time zone. Reformat it if the user chose another zone.
 
-function writeTimes() {
+function formatTimes() {
   if (zoneChoice() === "plant") return;
   for (const time of document.querySelectorAll("time[data-ms]")) time.textContent = timeText(Number(time.dataset.ms));
 }
 
-/** A choice that this browser keeps. */
-function keep(select, name, change) {
+/** Stores the value of a select element in localStorage, and calls `change(value)` when it changes. */
+function persistChoice(select, name, change) {
   if (!select) return;
   select.value = localStorage.getItem(name) || select.options[0].value;
   select.addEventListener("change", () => {
@@ -61,30 +61,30 @@ function useTheme(theme) {
   else document.documentElement.dataset.theme = theme;
 }
 
-keep(document.getElementById("zone"), "zone", () => location.reload());
-keep(document.getElementById("theme"), "theme", useTheme);
-writeTimes();
+persistChoice(document.getElementById("zone"), "zone", () => location.reload());
+persistChoice(document.getElementById("theme"), "theme", useTheme);
+formatTimes();
 
-// On a phone the menu is wider than the page: it begins where people are.
+// On a phone the menu is wider than the page, so scroll it to the current entry.
 const current = document.querySelector(".menu [aria-current]");
 if (current) current.parentElement.scrollLeft = current.offsetLeft - 48;
 
 if (document.getElementById("clock")) {
   start();
-  // Parts with hx-trigger="refresh from:body" load themselves anew while somebody looks.
+  // Sections with hx-trigger="refresh from:body" reload periodically while the page is live.
   let count = 0;
   onLive(() => {
     count += 1;
     if (count % REFRESH_S === 0 && isLive() && !document.querySelector("dialog[open]")) htmx.trigger(body, "refresh");
   });
-  let focused = -1; // who goes through a page with the keyboard stays where he is
+  let focused = -1; // preserves the keyboard focus across a refresh
   body.addEventListener("htmx:beforeSwap", ({ detail }) => {
     focused = [...detail.target.querySelectorAll("a, button, input")].indexOf(document.activeElement);
   });
   body.addEventListener("htmx:afterSettle", ({ target }) => {
     if (focused >= 0) target.querySelectorAll("a, button, input")[focused]?.focus({ preventScroll: true });
     focused = -1;
-    findPlaces();
-    writeTimes();
+    findWidgets();
+    formatTimes();
   });
 }

@@ -1,6 +1,6 @@
-// Opens the console on a display. The token stands behind `#` in the address: no browser sends that part, no log has it.
+// Opens the console on a display. The token is in the URL fragment, which browsers do not send, so it appears in no log.
 
-const place = document.getElementById("display");
+const statusLine = document.getElementById("display");
 const token = location.hash.slice(1);
 const RETRY_MS = 5000;
 
@@ -9,21 +9,21 @@ async function open() {
     const response = await fetch("display", { method: "POST", body: new URLSearchParams({ token }) });
     if (response.ok) {
       const page = new URLSearchParams(location.search).get("page") || "";
-      location.replace(`./${page.replace(/^[/\\]+/, "")}`); // behind ./ it cannot lead to another site
+      location.replace(`./${page.replace(/^[/\\]+/, "")}`); // the ./ prefix prevents a redirect to another site
       return;
     }
     const problem = await response.json();
-    place.textContent = `This display may not look: ${problem.detail || problem.title}`;
+    statusLine.textContent = `This display cannot log in: ${problem.detail || problem.title}`;
     if (response.status !== 503 && response.status !== 429) return;
   } catch {
-    place.textContent = "The console does not answer. Trying again …";
+    statusLine.textContent = "The console is not responding. Retrying …";
   }
-  setTimeout(open, RETRY_MS); // nobody stands before it to load the page again
+  setTimeout(open, RETRY_MS); // a display is unattended, so retry automatically
 }
 
 if (token) {
   history.replaceState(null, "", location.pathname + location.search);
   open();
 } else {
-  place.textContent = "This address has no token: it ends with #gwt_…";
+  statusLine.textContent = "This URL has no token. A display URL ends with #gwt_…";
 }

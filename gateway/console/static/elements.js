@@ -1,22 +1,22 @@
-// Elements made by scripts: whatever people typed stays text.
+// Helpers that build DOM elements. User input is always inserted as text, never as HTML.
 
-/** `element("a", { href: "…", onclick }, "text", child)`. Null children are left out. */
+/** Creates an element: `element("a", { href: "…", onclick }, "text", child)`. Null children are skipped. */
 export function element(name, properties = {}, ...children) {
-  const made = document.createElement(name);
+  const node = document.createElement(name);
   for (const [key, value] of Object.entries(properties)) {
-    if (key in made && typeof value !== "string") made[key] = value;
-    else if (value !== null) made.setAttribute(key === "className" ? "class" : key, value);
+    if (key in node && typeof value !== "string") node[key] = value;
+    else if (value !== null) node.setAttribute(key === "className" ? "class" : key, value);
   }
-  made.append(...children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== ""));
-  return made;
+  node.append(...children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== ""));
+  return node;
 }
 
-/** What a diff of the API shows: a table for each file. */
+/** Renders a diff from the API, with one figure per file. */
 export function differences(files) {
-  const words = { new: "new", gone: "deleted", changed: "" };
+  const stateLabels = { new: "new", gone: "deleted", changed: "" };
   return files.map((file) => element("figure", { className: "diff" },
-    element("figcaption", {}, element("b", {}, file.name), ` ${words[file.state]} `,
-      element("span", { className: "hint" }, `${file.added} new, ${file.removed} removed lines`)),
+    element("figcaption", {}, element("b", {}, file.name), ` ${stateLabels[file.state]} `,
+      element("span", { className: "hint" }, `lines: ${file.added} added, ${file.removed} removed`)),
     element("pre", { tabIndex: 0 }, file.lines.map(([kind, number, text], index) => {
       if (kind === "@") return index ? element("span", { className: "gap" }, "⋯\n") : null;
       const tag = kind === "+" ? "ins" : kind === "-" ? "del" : "span";

@@ -1,10 +1,10 @@
-// Forms and buttons that ask the API: data-does="METHOD path". {id} in the path is filled in by the button that opens the form.
+// Forms and buttons that call the API: data-does="METHOD path". The button that opens a form supplies the {id} in the path.
 
 import { api, base } from "./console.js";
 
-let isChanged = false; // what the page shows is old: it is loaded anew once the dialog closes
+let isChanged = false; // the page is out of date, and reloads when the dialog closes
 
-/** As a date field has it, in this browser's zone. */
+/** Formats a time for a date input, in the browser's time zone. */
 function dayOf(ms) {
   const day = new Date(ms);
   return [day.getFullYear(), day.getMonth() + 1, day.getDate()].map((part) => `${part}`.padStart(2, "0")).join("-");
@@ -21,14 +21,14 @@ function fill(dialog, fields) {
   for (const [name, value] of Object.entries(fields)) {
     const field = form.elements[name];
     if (field) field.value = field.type === "date" && value ? dayOf(value) : value;
-    for (const place of form.querySelectorAll(`[data-text="${name}"]`)) place.textContent = value;
+    for (const node of form.querySelectorAll(`[data-text="${name}"]`)) node.textContent = value;
   }
 }
 
 const KINDS = {
   flag: (field) => field.checked,
   lines: (field) => field.value.split("\n").map((line) => line.trim()).filter(Boolean),
-  day: (field) => (field.value ? new Date(`${field.value}T23:59:59`).getTime() : null), // the whole day, as people mean it
+  day: (field) => (field.value ? new Date(`${field.value}T23:59:59`).getTime() : null), // includes the whole day
   megabytes: (field) => Math.round(field.value * 1e6),
   count: (field) => Math.round(field.value),
 };
@@ -43,7 +43,7 @@ function contentOf(form) {
   return fields.length ? Object.fromEntries(fields.map((field) => [field.name, valueOf(field)])) : undefined;
 }
 
-function tell(form, text, kind = "bad") {
+function showNotice(form, text, kind = "bad") {
   const notice = form.querySelector(".notice");
   notice.className = `notice ${kind}`;
   notice.textContent = text;
@@ -51,45 +51,45 @@ function tell(form, text, kind = "bad") {
 }
 
 async function send(form) {
-  const again = form.querySelector("[data-same]");
-  if (again && again.value !== form.elements[again.dataset.same].value) {
-    tell(form, "The two passwords are not the same.");
+  const repeated = form.querySelector("[data-same]");
+  if (repeated && repeated.value !== form.elements[repeated.dataset.same].value) {
+    showNotice(form, "The passwords do not match.");
     return;
   }
   const [method, path] = form.dataset.does.split(" ");
   const button = form.querySelector("button.main");
   button.disabled = true;
   try {
-    const found = await api(method, path.replace("{id}", encodeURIComponent(form.dataset.id)), contentOf(form));
+    const response = await api(method, path.replace("{id}", encodeURIComponent(form.dataset.id)), contentOf(form));
     if (form.dataset.done) {
       form.reset();
-      tell(form, form.dataset.done, "");
+      showNotice(form, form.dataset.done, "");
     } else if (form.dataset.shows) {
       isChanged = true;
-      show(form, found);
+      show(form, response);
     } else {
       location.reload();
     }
   } catch (error) {
-    tell(form, error.message);
+    showNotice(form, error.message);
   } finally {
     button.disabled = false;
   }
 }
 
-/** A secret that comes only once. That of a display is an address. */
-function show(form, found) {
+/** Shows a secret or token that the API returns only once. A display token is shown as a URL. */
+function show(form, response) {
   const result = form.parentElement.querySelector(".result");
   if (form.dataset.shows === "secret") {
-    offer(form, result, `id: ${found.id}\nsecret: ${found.secret}`);
+    showResult(form, result, `id: ${response.id}\nsecret: ${response.secret}`);
     return;
   }
-  const text = found.opens_pages ? new URL(`display#${found.token}`, base).href : found.token;
-  result.querySelector("p").textContent = found.opens_pages ? "Open this address on the display. Its browser may keep it as its first page." : "Copy it to the program now.";
-  offer(form, result, text);
+  const text = response.opens_pages ? new URL(`display#${response.token}`, base).href : response.token;
+  result.querySelector("p").textContent = response.opens_pages ? "Open this URL on the display. You can set it as the browser's home page." : "Copy the token to your program now.";
+  showResult(form, result, text);
 }
 
-function offer(form, result, text) {
+function showResult(form, result, text) {
   result.querySelector("textarea").value = text;
   form.hidden = true;
   result.hidden = false;
@@ -131,7 +131,7 @@ document.addEventListener("click", async ({ target }) => {
 
 for (const dialog of document.querySelectorAll("dialog")) dialog.addEventListener("close", () => { if (isChanged) location.reload(); });
 
-// A display only looks: its role is no choice.
+// A display is read-only, so its role is fixed.
 const display = document.querySelector("[name=opens_pages]");
 display?.addEventListener("change", () => {
   const role = display.form.elements.role;

@@ -1,7 +1,7 @@
 // The horn: two tones every five seconds while an alarm is unacknowledged, on every page.
 //
-// The live stream has the state while the page is visible and unlocked. Otherwise the horn polls `alarms/horn`, which
-// a locked session may read. If neither answers, a single low tone shows that silence no longer means "no alarm".
+// The live stream supplies the state while the page is visible and unlocked. Otherwise the horn polls `alarms/horn`, which
+// a locked session may read. If neither responds, a single low tone warns that silence no longer means "no alarm".
 
 import { onLive } from "./live.js";
 
@@ -54,7 +54,7 @@ function sound() {
 }
 
 function render() {
-  const problem = !ticker ? "" : isBlocked() ? "Click to allow sound" : isOffline() ? "Sound has no connection" : "";
+  const problem = !ticker ? "" : isBlocked() ? "Click to allow sound" : isOffline() ? "Horn is offline" : "";
   body.classList.toggle("horn-sounding", Boolean(ticker) && isSounding && !isOffline());
   body.classList.toggle("horn-offline", Boolean(ticker) && isOffline());
   body.classList.toggle("horn-blocked", Boolean(ticker) && hasSession && isBlocked());
@@ -138,7 +138,7 @@ button?.addEventListener("click", () => {
 });
 addEventListener("storage", ({ key }) => { if (key === KEY) applyChoice(); });
 onLive(({ a: counts }) => {
-  if (!counts) return; // the console has lost the gateway
+  if (!counts) return; // the console has lost its connection to the gateway
   streamedAt = performance.now();
   update({ sounding: counts[1] > 0, unacknowledged: counts[1] });
 });

@@ -1,76 +1,76 @@
-// Newest values in their places, and no value that looks live when nothing comes in.
+// Updates the page with live values, and marks them as not live when the stream stops.
 //
-// A place is an element with data-tag (its number) and data-name (device/tag). In it .value, .quality and .age are kept.
+// A widget is an element with data-tag (the tag's number) and data-name (device/tag). Its .value, .quality and .age are updated.
 
 import { parseJson } from "./json.js";
 import { renew } from "./session.js";
 import { ageText, clockText, levelOf, qualityText, valueText } from "./texts.js";
 
-const SILENT_MS = 3000; // after it the page says that it is not live; the console speaks each second
-const HIDDEN_MS = 15000; // so long a tab that nobody sees stays connected
-const LOST_MS = 15000; // a connection that is silent for so long is gone, though nobody has closed it
-const JUMP_MS = 5000; // a clock that is so far off what passed was set
+const SILENT_MS = 3000; // the page shows "not live" after this long without a message; the console sends one per second
+const HIDDEN_MS = 15000; // a hidden tab disconnects after this long
+const LOST_MS = 15000; // reconnect after this long without a message, even if the socket is still open
+const JUMP_MS = 5000; // a larger difference from the elapsed time means that the gateway's clock was set
 
 const body = document.body;
 const base = new URL(body.dataset.base || "./", location.href);
 const listeners = new Set();
 const guards = new Set();
-const places = new Map(); // number of a tag → its places
-const newest = new Map(); // number of a tag → { value, quality, time }
-const readAt = new Map(); // number of a group → when it was read last, where that is long ago; 0: never
+const widgets = new Map(); // tag number → its widgets
+const newest = new Map(); // tag number → { value, quality, time }
+const readAt = new Map(); // group number → time of the last read, unless it is recent; 0: never read
 
-let heard = -Infinity; // by this computer's running time
-let heardAt = 0; // the same moment by its clock
-let now = 0; // by the gateway's clock
+let receivedMonotonic = -Infinity; // time of the last message, from performance.now()
+let receivedAt = 0; // the same moment, from Date.now()
+let now = 0; // the gateway's time
 let reason = "";
 let remark = "";
 let socket;
-let begunAt = 0; // when the connection was begun, by this computer's clock
-let hiding;
+let connectStartedAt = 0; // start of the last connection attempt, from Date.now()
+let hideTimer;
 
 /** Calls `listen(message, now)` after each message of the live stream. */
 export const onLive = (listen) => listeners.add(listen);
 
-/** `isBusy()`: whether the page may not be loaded anew now, because somebody works in it. */
+/** Registers `isBusy()`, which returns true while a reload would discard the user's work. */
 export const guard = (isBusy) => guards.add(isBusy);
 
-/** The newest { value, quality, time } of a place; undefined before the first message. */
-export const valueAt = (place) => newest.get(Number(place.dataset.tag));
+/** Returns the latest { value, quality, time } of a widget, or undefined before the first message. */
+export const valueAt = (widget) => newest.get(Number(widget.dataset.tag));
 
-/** Whether values come in now. */
+/** Returns whether live values are arriving. */
 export const isLive = () => !body.classList.contains("not-live");
 
-/** By the gateway's clock, in ms. */
+/** Returns the gateway's time in ms. */
 export const gatewayNow = () => now;
 
-/** How the values of a place are written. */
+/** Returns the format of a widget's values. */
 export function formatOf({ dataset }) {
   return { decimals: dataset.decimals, labels: dataset.labels && JSON.parse(dataset.labels) };
 }
 
-/** After places were added or taken away. */
-export function findPlaces() {
-  const known = [...places.keys()].join();
-  places.clear();
-  for (const place of document.querySelectorAll("[data-tag]")) {
-    const number = Number(place.dataset.tag);
-    places.set(number, [...(places.get(number) || []), { place, format: formatOf(place) }]);
+/** Indexes the page's widgets and updates the subscription. Call it after adding or removing widgets. */
+export function findWidgets() {
+  const previous = [...widgets.keys()].join();
+  widgets.clear();
+  for (const widget of document.querySelectorAll("[data-tag]")) {
+    const number = Number(widget.dataset.tag);
+    widgets.set(number, [...(widgets.get(number) || []), { widget, format: formatOf(widget) }]);
   }
-  if ([...places.keys()].join() !== known) ask();
+  if ([...widgets.keys()].join() !== previous) subscribe();
 }
 
-function ask() {
+function subscribe() {
   if (socket?.readyState !== WebSocket.OPEN) return;
   newest.clear();
   readAt.clear();
-  socket.send(JSON.stringify({ catalogue: Number(body.dataset.catalogue || 0), tags: [...places.keys()], confirms: true }));
+  socket.send(JSON.stringify({ catalogue: Number(body.dataset.catalogue || 0), tags: [...widgets.keys()], confirms: true }));
 }
 
 function* pairs(list = []) {
   for (let i = 0; i < list.length; i += 2) yield [list[i], list[i + 1]];
 }
 
-function take(message) {
+function applyMessage(message) {
   const qualities = new Map(pairs(message.q));
   const ages = new Map(pairs(message.s));
   for (const [group, age] of pairs(message.r)) {
@@ -80,29 +80,29 @@ function take(message) {
   for (const [number, value] of pairs(message.v)) {
     const quality = qualities.get(number) || 0;
     newest.set(number, { value, quality, time: ages.has(number) ? message.t - ages.get(number) : null });
-    for (const entry of places.get(number) || []) show(entry, value, quality);
+    for (const entry of widgets.get(number) || []) show(entry, value, quality);
   }
-  for (const [number, entries] of places) {
-    for (const { place } of entries) write(place.querySelector(".age"), ageOf(place, newest.get(number)));
+  for (const [number, entries] of widgets) {
+    for (const { widget } of entries) write(widget.querySelector(".age"), ageOf(widget, newest.get(number)));
   }
 }
 
-function show({ place, format }, value, quality) {
-  const shown = place.querySelector(".value");
+function show({ widget, format }, value, quality) {
+  const valueNode = widget.querySelector(".value");
   const text = valueText(value, format);
-  if (shown && shown.textContent !== text) {
-    shown.textContent = text;
-    shown.classList.remove("fresh");
-    requestAnimationFrame(() => shown.classList.add("fresh"));
+  if (valueNode && valueNode.textContent !== text) {
+    valueNode.textContent = text;
+    valueNode.classList.remove("fresh");
+    requestAnimationFrame(() => valueNode.classList.add("fresh"));
   }
-  place.classList.remove("good", "uncertain", "bad");
-  place.classList.add(levelOf(quality));
-  write(place.querySelector(".quality"), quality || "always" in place.dataset ? qualityText(quality) : "");
+  widget.classList.remove("good", "uncertain", "bad");
+  widget.classList.add(levelOf(quality));
+  write(widget.querySelector(".quality"), quality || "always" in widget.dataset ? qualityText(quality) : "");
 }
 
-function ageOf(place, known) {
-  if (place.dataset.comes === "by-itself") return known?.time ? ageText(now - known.time) : "";
-  const read = readAt.get(Number(place.dataset.group));
+function ageOf(widget, sample) {
+  if (widget.dataset.comes === "by-itself") return sample?.time ? ageText(now - sample.time) : "";
+  const read = readAt.get(Number(widget.dataset.group));
   return ageText(read === undefined ? 0 : read === 0 ? -1 : now - read);
 }
 
@@ -110,45 +110,45 @@ function write(element, text) {
   if (element && element.textContent !== text) element.textContent = text;
 }
 
-/** Since the last message, in ms: by the running time, which most browsers hold while the computer sleeps, and by the clock. */
-const passed = () => [performance.now() - heard, Date.now() - heardAt];
+/** Returns the ms since the last message by the monotonic clock, which most browsers pause during sleep, and by the wall clock. */
+const elapsed = () => [performance.now() - receivedMonotonic, Date.now() - receivedAt];
 
-/** Says what is not live, and since when the gateway's clock is another one. */
-function judge() {
+/** Reconnects after a timeout, and updates the banner that shows "Not live" or a remark such as a clock change. */
+function updateStatus() {
   if (document.hidden) return;
-  const silent = Math.max(...passed());
-  if (silent > LOST_MS && Date.now() - begunAt > LOST_MS && socket?.readyState < WebSocket.CLOSING) {
+  const idleMs = Math.max(...elapsed());
+  if (idleMs > LOST_MS && Date.now() - connectStartedAt > LOST_MS && socket?.readyState < WebSocket.CLOSING) {
     socket.close();
     connect();
   }
-  const why = reason || (silent > SILENT_MS && Number.isFinite(silent) ? `Nothing has come from the console since ${clockText(now)}` : "");
+  const notLiveReason = reason || (idleMs > SILENT_MS && Number.isFinite(idleMs) ? `No data from the console since ${clockText(now)}` : "");
   const banner = document.getElementById("not-live");
-  body.classList.toggle("not-live", Boolean(why));
-  banner.hidden = !why && !remark;
-  banner.classList.toggle("remark", !why);
-  if (why) write(document.getElementById("clock"), "not live");
-  write(banner, why ? `Not live. ${why}.` : remark);
+  body.classList.toggle("not-live", Boolean(notLiveReason));
+  banner.hidden = !notLiveReason && !remark;
+  banner.classList.toggle("remark", !notLiveReason);
+  if (notLiveReason) write(document.getElementById("clock"), "not live");
+  write(banner, notLiveReason ? `Not live. ${notLiveReason}.` : remark);
 }
 
-function hear(event) {
+function onMessage(event) {
   const message = parseJson(event.data);
-  event.target.send('"seen"'); // the next message comes only now: over a slow line no old ones queue up
-  const waited = passed();
-  [heard, heardAt] = [performance.now(), Date.now()];
-  reason = message.gone ? `The gateway does not answer: ${message.gone}` : "";
+  event.target.send('"seen"'); // the console waits for this acknowledgement, so old messages do not queue up on a slow connection
+  const waited = elapsed();
+  [receivedMonotonic, receivedAt] = [performance.now(), Date.now()];
+  reason = message.gone ? `The gateway is not responding: ${message.gone}` : "";
   if (message.c && body.dataset.catalogue !== String(message.c)) {
-    changeOver(message.c);
+    switchCatalogue(message.c);
     return;
   }
   if (message.t) {
     const [jump] = now ? waited.map((ms) => message.t - now - ms).sort((a, b) => Math.abs(a) - Math.abs(b)) : [0];
-    if (Math.abs(jump) > JUMP_MS) tell(`The gateway's clock was set ${jump < 0 ? "back" : "forward"} by ${duration(Math.abs(jump))}.`);
+    if (Math.abs(jump) > JUMP_MS) showRemark(`The gateway's clock was set ${jump < 0 ? "back" : "forward"} by ${duration(Math.abs(jump))}.`);
     now = message.t;
     write(document.getElementById("clock"), clockText(now));
     document.getElementById("clock-note").hidden = !message.u;
-    take(message);
+    applyMessage(message);
   }
-  judge();
+  updateStatus();
   for (const listen of listeners) listen(message, now);
 }
 
@@ -158,29 +158,29 @@ function duration(ms) {
   return seconds < 120 ? `${seconds} s` : minutes < 120 ? `${minutes} min` : `${Math.round(ms / 3600000)} h`;
 }
 
-function tell(text) {
+function showRemark(text) {
   remark = text;
-  setTimeout(() => { if (remark === text) { remark = ""; judge(); } }, 30000);
+  setTimeout(() => { if (remark === text) { remark = ""; updateStatus(); } }, 30000);
 }
 
-// Another configuration
+// Configuration changes
 
-let changing = 0;
+let pendingCatalogue = 0;
 
-async function changeOver(catalogue) {
-  if (changing === catalogue) return;
-  changing = catalogue;
-  if (places.size && !isInUse()) {
+async function switchCatalogue(catalogue) {
+  if (pendingCatalogue === catalogue) return;
+  pendingCatalogue = catalogue;
+  if (widgets.size && !isInUse()) {
     location.reload();
     return;
   }
-  if (places.size) await renumber();
+  if (widgets.size) await renumber();
   body.dataset.catalogue = catalogue;
-  changing = 0;
-  ask();
+  pendingCatalogue = 0;
+  subscribe();
 }
 
-/** Whether somebody would lose something by a reload. */
+/** Returns whether a reload would discard the user's work. */
 function isInUse() {
   const isChanged = (field) =>
     field.type === "checkbox" || field.type === "radio" ? field.checked !== field.defaultChecked
@@ -191,18 +191,18 @@ function isInUse() {
     || [...guards].some((isBusy) => isBusy());
 }
 
-/** The numbers of the same tags in the new configuration, as the page has them if it is loaded now. */
+/** Fetches the page again and copies the new configuration's tag numbers to the widgets. */
 async function renumber() {
   const page = new DOMParser().parseFromString(await (await fetch(location.href)).text(), "text/html");
   const numbers = new Map([...page.querySelectorAll("[data-tag]")].map(({ dataset }) => [dataset.name, dataset]));
-  for (const place of document.querySelectorAll("[data-tag]")) {
-    const found = numbers.get(place.dataset.name);
-    if (found) Object.assign(place.dataset, { tag: found.tag, group: found.group });
-    else place.removeAttribute("data-tag");
+  for (const widget of document.querySelectorAll("[data-tag]")) {
+    const updated = numbers.get(widget.dataset.name);
+    if (updated) Object.assign(widget.dataset, { tag: updated.tag, group: updated.group });
+    else widget.removeAttribute("data-tag");
   }
-  places.clear();
-  findPlaces();
-  tell("The configuration has changed. Load the page again once you are done.");
+  widgets.clear();
+  findWidgets();
+  showRemark("The configuration has changed. Reload the page when you have finished.");
 }
 
 // The connection
@@ -211,32 +211,32 @@ function connect() {
   if (socket && socket.readyState < WebSocket.CLOSING) return;
   const address = new URL("live", base);
   address.protocol = address.protocol.replace("http", "ws");
-  const mine = socket = new WebSocket(address);
-  begunAt = Date.now();
-  mine.onopen = ask;
-  mine.onmessage = hear;
-  mine.onclose = (event) => {
-    if (mine !== socket) return;
+  const connection = socket = new WebSocket(address);
+  connectStartedAt = Date.now();
+  connection.onopen = subscribe;
+  connection.onmessage = onMessage;
+  connection.onclose = (event) => {
+    if (connection !== socket) return;
     if (event.code === 1008) renew().then(connect, () => setTimeout(connect, 1000)); // the session has ended, or is locked
     else if (!document.hidden) setTimeout(connect, 1000);
   };
 }
 
-/** A tab that nobody sees costs nothing. One that is seen again shows nothing as live before it is. */
-function look() {
-  clearTimeout(hiding);
+/** Disconnects a hidden tab. When the tab is visible again, its values are marked as not live until a message arrives. */
+function onVisibilityChange() {
+  clearTimeout(hideTimer);
   if (document.hidden) {
-    hiding = setTimeout(() => { socket?.close(); }, HIDDEN_MS);
+    hideTimer = setTimeout(() => { socket?.close(); }, HIDDEN_MS);
     return;
   }
-  if (Math.max(...passed()) > SILENT_MS) body.classList.add("not-live");
+  if (Math.max(...elapsed()) > SILENT_MS) body.classList.add("not-live");
   connect();
 }
 
-/** Begin, where the page has a clock: before that nobody is logged in. */
+/** Starts the live stream. Only pages for logged-in users, which have a clock, call this. */
 export function start() {
-  findPlaces();
+  findWidgets();
   connect();
-  setInterval(judge, 500);
-  document.addEventListener("visibilitychange", look);
+  setInterval(updateStatus, 500);
+  document.addEventListener("visibilitychange", onVisibilityChange);
 }

@@ -1,21 +1,21 @@
-// The pages below System: restart, jobs, and the line that shows the result of an action.
+// The System pages: restart, jobs, and the notice that shows the result of an action.
 
 import { api } from "./console.js";
 
 export const result = document.getElementById("result");
 
-export function tell(text, isFault = false) {
+export function showResult(text, isError = false) {
   result.hidden = !text;
-  result.classList.toggle("bad", isFault);
+  result.classList.toggle("bad", isError);
   result.textContent = text;
 }
 
-/** Does something, and says why it does not work where it does not. */
+/** Runs `work()`, and shows the error if it fails. */
 export async function attempt(work) {
   try {
     await work();
   } catch (error) {
-    tell(`${error.message}.`, true);
+    showResult(`${error.message}.`, true);
   }
 }
 
@@ -32,7 +32,7 @@ document.getElementById("restart")?.addEventListener("click", ({ target }) => at
   const { started } = await api("GET", "status");
   await api("POST", "restart", {});
   target.disabled = true;
-  tell("The gateway is restarting …");
+  showResult("The gateway is restarting …");
   while ((await api("GET", "status").catch(() => ({ started }))).started === started) {
     await new Promise((done) => { setTimeout(done, 500); });
   }

@@ -1,13 +1,13 @@
-// The page of one tag: its trend, and dialogs to write, substitute, block or inhibit it.
+// The tag page: its trend, and dialogs to write, substitute, block or inhibit the tag.
 
 import { api, formatOf, onLive, valueAt, valueText } from "./console.js";
 import { parseJson, parseNumber } from "./json.js";
 import { Trend } from "./trend.js";
 import htmx from "./vendor/htmx.js";
 
-const LOOK_MS = 250;
-const STEPS = { accepted: "Accepted, on its way", sent: "Sent, the device has confirmed", verified: "Verified: read back and equal" };
-const ENDS = { rejected: "Refused", expired: "Too late, not sent", unknown: "Nobody knows whether it was carried out" };
+const POLL_MS = 250;
+const STEPS = { accepted: "Accepted: sending to the device", sent: "Sent: confirmed by the device", verified: "Verified: the read-back value matches" };
+const FAILURES = { rejected: "Rejected", expired: "Expired, not sent", unknown: "Outcome unknown, the command may have been executed" };
 
 const tag = document.getElementById("now");
 const path = tag.dataset.name.split("/").map(encodeURIComponent).join("/");
@@ -31,20 +31,20 @@ for (const button of document.querySelectorAll("dialog .close")) button.addEvent
 
 // Writing
 
-const writing = document.getElementById("write");
-if (writing) {
-  const form = writing.querySelector("form");
+const writeDialog = document.getElementById("write");
+if (writeDialog) {
+  const form = writeDialog.querySelector("form");
   const confirm = form.querySelector("button.main");
-  const [says, steps, meanwhile] = [".says", ".steps", ".meanwhile"].map((name) => writing.querySelector(name));
+  const [summary, steps, changeNotice] = [".says", ".steps", ".meanwhile"].map((name) => writeDialog.querySelector(name));
   let was;
-  let isUnderWay = false;
+  let isInFlight = false;
   const isTyped = form.querySelector("input[type=number]") !== null;
-  let preview = {}; // `written` is what the device gets for `value`: undefined until the gateway answers, null if unknown
+  let preview = {}; // `written` is what the device gets for `value`: undefined until the gateway responds, null if unknown
   let sentText; // the value of the last command, as displayed
   let submitted; // a value for which Enter was pressed before its preview arrived
 
-  /** What is to be written; undefined while there is nothing. */
-  const wanted = () => {
+  /** Returns the value that the user entered, or undefined if there is none. */
+  const enteredValue = () => {
     const text = new FormData(form).get("value");
     if (text === null || text === "") return undefined;
     if (tag.dataset.type === "bool") return text === "1";
@@ -63,15 +63,15 @@ if (writing) {
     const isFraction = typeof value === "number" && !Number.isInteger(value) && Number(value.toPrecision(7)) === value;
     if (isFraction && request.written === Math.fround(value)) request.written = value;
     if (request !== preview) return;
-    judge();
+    updateForm();
     // An early confirmation counts only if the number on the button was the right one.
     const isConfirmed = submitted === value && textOf(request.written ?? value) === textOf(value);
     submitted = undefined;
-    if (isConfirmed && writing.open && wanted() === value && !confirm.disabled) send();
+    if (isConfirmed && writeDialog.open && enteredValue() === value && !confirm.disabled) send();
   };
 
-  const judge = () => {
-    const value = wanted();
+  const updateForm = () => {
+    const value = enteredValue();
     const hasValue = value !== undefined && (typeof value !== "number" || Number.isFinite(value));
     const isValid = hasValue && form.checkValidity();
     if (isTyped && isValid && preview.value !== value) requestPreview(value);
@@ -80,22 +80,22 @@ if (writing) {
     let note = "";
     if (written === null) note = " (may be rounded to the device's step)";
     else if (hasValue && text !== textOf(value)) note = ` (${textOf(value)} is rounded to the device's step)`;
-    confirm.disabled = !isValid || isUnderWay;
+    confirm.disabled = !isValid || isInFlight;
     confirm.textContent = hasValue ? `Set to ${text}` : "Set";
-    says.textContent = hasValue ? `${textOf(was)} → ${text}${note}` : "";
+    summary.textContent = hasValue ? `${textOf(was)} → ${text}${note}` : "";
   };
 
-  const look = () => {
+  const onLiveValue = () => {
     const now = valueAt(tag)?.value;
-    if (!writing.open || isUnderWay || was === undefined || textOf(now) === textOf(was)) return;
-    meanwhile.hidden = false;
-    meanwhile.textContent = `It has changed meanwhile, from ${textOf(was)} to ${textOf(now)}.`;
+    if (!writeDialog.open || isInFlight || was === undefined || textOf(now) === textOf(was)) return;
+    changeNotice.hidden = false;
+    changeNotice.textContent = `The value has changed from ${textOf(was)} to ${textOf(now)}.`;
     was = now;
-    judge();
+    updateForm();
   };
 
-  const tell = (outcome, reason = "") => {
-    const text = (STEPS[outcome] || ENDS[outcome] || outcome) + (reason ? `: ${reason}` : "");
+  const showStep = (outcome, reason = "") => {
+    const text = (STEPS[outcome] || FAILURES[outcome] || outcome) + (reason ? `: ${reason}` : "");
     if (steps.lastElementChild?.textContent === text) return;
     const step = steps.appendChild(document.createElement("li"));
     step.textContent = text;
@@ -103,81 +103,81 @@ if (writing) {
   };
 
   const send = async () => {
-    const value = wanted();
+    const value = enteredValue();
     const written = isTyped ? preview.written ?? value : value;
     const id = `web-${crypto.getRandomValues(new Uint32Array(3)).join("-")}`;
-    isUnderWay = true;
+    isInFlight = true;
     sentText = textOf(written);
-    judge();
-    const ending = api("POST", `commands/${path}`, { value, id, was }).then(
-      (found) => found,
+    updateForm();
+    const completion = api("POST", `commands/${path}`, { value, id, was }).then(
+      (response) => response,
       (error) => (error.problem?.outcome ? error.problem : { outcome: "rejected", reason: error.message, isUnsure: !error.status }),
     );
     let isDone = false;
-    ending.then(() => { isDone = true; });
+    completion.then(() => { isDone = true; });
     while (!isDone) {
-      await Promise.race([ending, new Promise((go) => setTimeout(go, LOOK_MS))]);
-      if (!isDone) await api("GET", `commands/${id}`).then((now) => { if (!isDone) tell(now.outcome, now.reason); }, () => {});
+      await Promise.race([completion, new Promise((resolve) => setTimeout(resolve, POLL_MS))]);
+      if (!isDone) await api("GET", `commands/${id}`).then((now) => { if (!isDone) showStep(now.outcome, now.reason); }, () => {});
     }
-    const { outcome, reason, isUnsure } = await ending;
-    tell(isUnsure ? "unknown" : outcome, reason);
-    isUnderWay = false;
+    const { outcome, reason, isUnsure } = await completion;
+    showStep(isUnsure ? "unknown" : outcome, reason);
+    isInFlight = false;
     was = valueAt(tag)?.value;
     if (outcome === "verified" || outcome === "sent") {
       was = written;
-      if (wanted() === value) form.reset(); // prevents a second write, but keeps a value that was typed since
+      if (enteredValue() === value) form.reset(); // prevents a second write, but keeps a value that was typed since
     }
-    judge();
+    updateForm();
     htmx.trigger(document.body, "changed");
   };
 
-  writing.addEventListener("opened", () => {
+  writeDialog.addEventListener("opened", () => {
     was = valueAt(tag)?.value;
-    meanwhile.hidden = true;
+    changeNotice.hidden = true;
     preview = {};
     submitted = undefined;
     steps.replaceChildren();
     // The remaining steps of a command in flight must not look like the result of the next one.
-    if (isUnderWay) steps.appendChild(document.createElement("li")).textContent = `Previous command: set to ${sentText}`;
-    requestAnimationFrame(judge);
+    if (isInFlight) steps.appendChild(document.createElement("li")).textContent = `Previous command: set to ${sentText}`;
+    requestAnimationFrame(updateForm);
   });
   form.addEventListener("input", () => {
     submitted = undefined;
-    judge();
+    updateForm();
   });
   form.addEventListener("submit", (event) => {
     event.preventDefault();
     if (confirm.disabled) return;
     steps.replaceChildren(); // they belong to the previous command
-    if (isTyped && preview.written === undefined) submitted = wanted();
+    if (isTyped && preview.written === undefined) submitted = enteredValue();
     else send();
   });
-  onLive(look);
+  onLive(onLiveValue);
 }
 
 // Substituting, blocking, inhibiting
 
-const holding = document.getElementById("hold");
-if (holding) {
-  const form = holding.querySelector("form");
-  const problem = holding.querySelector(".problem");
+const holdDialog = document.getElementById("hold");
+if (holdDialog) {
+  const form = holdDialog.querySelector("form");
+  const problem = holdDialog.querySelector(".problem");
   const value = form.querySelector("[name=value]");
-  const judge = () => {
+  const updateForm = () => {
     const isSubstituted = new FormData(form).get("do") === "substitute";
     value.closest("label").hidden = !isSubstituted;
     value.required = isSubstituted;
   };
-  holding.addEventListener("opened", () => {
+  holdDialog.addEventListener("opened", () => {
     problem.hidden = true;
-    judge();
+    updateForm();
   });
-  form.addEventListener("input", judge);
+  form.addEventListener("input", updateForm);
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
-    const wish = Object.fromEntries([...new FormData(form)].filter(([name, text]) => text !== "" && (name !== "value" || !value.closest("label").hidden)));
+    const request = Object.fromEntries([...new FormData(form)].filter(([name, text]) => text !== "" && (name !== "value" || !value.closest("label").hidden)));
     try {
-      await api("PUT", `interventions/${path}`, wish);
-      holding.close();
+      await api("PUT", `interventions/${path}`, request);
+      holdDialog.close();
       htmx.trigger(document.body, "changed");
     } catch (error) {
       problem.hidden = false;

@@ -1,14 +1,14 @@
-// Small lines beside the values of a list: the last minutes, as the console remembers them, and what comes from here on.
+// Sparklines in the tag list: the last few minutes from the console's buffer, extended with live values.
 
 import { onLive, valueAt } from "./console.js";
 
-const EVERY_MS = 6000; // as gateway/console/recent_values.py
+const EVERY_MS = 6000; // must match gateway/console/recent_values.py
 const SAMPLES = 40;
 const WIDTH = 96;
 const HEIGHT = 20;
 const SVG = "http://www.w3.org/2000/svg";
 
-const lines = new WeakMap(); // cell → numbers, null where there was none
+const lines = new WeakMap(); // cell → samples, with null for a missing one
 let last = 0;
 
 function numbersOf(cell) {
@@ -20,19 +20,19 @@ function numbersOf(cell) {
 
 function draw(cell) {
   const numbers = numbersOf(cell);
-  const known = numbers.filter((one) => one !== null);
-  if (known.length < 2) return;
-  const low = Math.min(...known);
-  const span = Math.max(...known) - low;
+  const present = numbers.filter((number) => number !== null);
+  if (present.length < 2) return;
+  const low = Math.min(...present);
+  const span = Math.max(...present) - low;
   const first = SAMPLES - numbers.length;
   let path = "";
   let isDrawing = false;
-  numbers.forEach((number, place) => {
+  numbers.forEach((number, index) => {
     if (number === null) {
       isDrawing = false;
       return;
     }
-    const x = ((first + place) * WIDTH) / (SAMPLES - 1);
+    const x = ((first + index) * WIDTH) / (SAMPLES - 1);
     const y = span ? HEIGHT - 2 - ((number - low) / span) * (HEIGHT - 4) : HEIGHT / 2;
     path += `${isDrawing ? "L" : "M"}${x.toFixed(1)} ${y.toFixed(1)}`;
     isDrawing = true;

@@ -1,10 +1,10 @@
-// How values, qualities and times are written for people: on all pages the same.
+// Formats values, qualities and times in the same way on all pages.
 
 const LEVELS = ["good", "uncertain", "bad"];
 const REASONS = [
   "comm-lost", "out-of-range", "invalid", "substituted", "blocked", "overflow", "stale", "clock-not-synchronised",
   "no-such-address", "device-failure", "config-fault", "not-yet-read", "dated-later", "disagree", "partial", "span-start",
-]; // by bit, as gateway/core/quality.py has them
+]; // indexed by bit, as in gateway/core/quality.py
 
 /** "good", "uncertain" or "bad". */
 export const levelOf = (quality) => LEVELS[(quality >> 16) & 3];
@@ -15,7 +15,7 @@ export function qualityText(quality) {
   return levelOf(quality) + (reasons.length ? `/${reasons.join("+")}` : "");
 }
 
-/** A value with its label, or as fine as its deadband. `format`: decimals, and labels by value. */
+/** Formats a value as its label, or with the decimals that suit its deadband. `labels` maps values to labels. */
 export function valueText(value, { decimals, labels } = {}) {
   if (value === null || value === undefined) return "-";
   const label = labels && labels[String(Number(value))];
@@ -36,7 +36,7 @@ export function ageText(ms) {
   return seconds < 172800 ? `${Math.round(seconds / 3600)} h ago` : `${Math.round(seconds / 86400)} days ago`;
 }
 
-// Times are of the plant's zone, unless somebody chose another one in the foot of the page.
+// Times are in the plant's time zone, unless the user chose another one in the footer.
 
 const ZONES = { plant: document.body.dataset.zone || "UTC", browser: undefined, utc: "UTC" };
 const formats = new Map();
@@ -54,7 +54,7 @@ function format(zone) {
   return formats.get(zone);
 }
 
-/** Its parts as people there write them: { year, month, day, hour, minute, second, offset }. */
+/** Returns the parts of a time in the selected zone: { year, month, day, hour, minute, second, offset }. */
 export function timeParts(ms) {
   const parts = Object.fromEntries(format(ZONES[zoneChoice()]).formatToParts(ms).map((part) => [part.type, part.value]));
   return { ...parts, offset: parts.timeZoneName.replace("GMT", "") || "+00:00" };

@@ -1,4 +1,4 @@
-// The page Translation: what becomes of registers, messages and documents that somebody pastes.
+// The Translation page: previews how the gateway translates pasted registers, messages and documents.
 
 import { api } from "./console.js";
 import { element } from "./elements.js";
@@ -11,9 +11,9 @@ function text(value) {
   return typeof value === "object" ? JSON.stringify(value) : String(value);
 }
 
-/** Decimal numbers as the API takes them for whole devices, and as hexadecimal bytes for one tag. */
+/** Parse decimal registers. The API takes numbers for a whole device, and hexadecimal bytes for a single tag. */
 const numbers = (data) => data.split(/[\s,;]+/).filter(Boolean).map(Number);
-const asBytes = (data) => numbers(data).map((one) => one.toString(16).padStart(4, "0")).join(" ");
+const asBytes = (data) => numbers(data).map((number) => number.toString(16).padStart(4, "0")).join(" ");
 
 function table(titles, rows) {
   return element("table", {}, element("thead", {}, element("tr", {}, titles.map((title) => element("th", {}, title)))),
@@ -21,52 +21,52 @@ function table(titles, rows) {
 }
 
 function messages(list) {
-  return list.map((one) => element("div", { className: "card" }, element("b", {}, one.topic), one.uplink ? ` to ${one.uplink}` : "",
-    element("pre", {}, one.payload), one.report ? element("small", {}, one.report) : null));
+  return list.map((message) => element("div", { className: "card" }, element("b", {}, message.topic), message.uplink ? ` to ${message.uplink}` : "",
+    element("pre", {}, message.payload), message.report ? element("small", {}, message.report) : null));
 }
 
-const ways = {
+const translators = {
   async tag(form) {
     const query = new URLSearchParams({ tag: form.tag.value.trim() });
     const data = form.data.value.trim();
     if (data) query.set("raw", form.decimal.checked ? asBytes(data) : data);
-    const found = await api("GET", `explain?${query}`);
+    const response = await api("GET", `explain?${query}`);
     return [
-      element("p", { className: "large" }, `${text(found.value)} ${found.unit || ""} `, found.text ? element("small", {}, found.text) : null),
-      table(["Step", "Value", "How"], (found.steps || []).map((step) => [step.name, step.value === undefined ? "" : text(step.value), step.how])),
-      element("h2", {}, "Published"), ...messages(found.messages || []),
-      found.messages?.length ? null : element("p", { className: "hint" }, "No rule publishes it."),
+      element("p", { className: "large" }, `${text(response.value)} ${response.unit || ""} `, response.text ? element("small", {}, response.text) : null),
+      table(["Step", "Value", "Details"], (response.steps || []).map((step) => [step.name, step.value === undefined ? "" : text(step.value), step.how])),
+      element("h2", {}, "Published"), ...messages(response.messages || []),
+      response.messages?.length ? null : element("p", { className: "hint" }, "No rule publishes it."),
     ];
   },
   async registers(form) {
     const [kind, ...name] = form.by.value.split(":");
     const given = {};
-    for (const line of form.given.value.split("\n").filter((one) => one.trim())) {
+    for (const line of form.given.value.split("\n").filter((line) => line.trim())) {
       const [, address, data] = /^\s*((?:[\w.-]+:)?\s*[\w.]+)\s*[:=]\s*(.*)$/.exec(line) || [];
       if (!address) throw new Error(`found ${line.trim()}, expected ADDRESS: REGISTERS, such as ir:0: 4366 3334`);
       given[address.replace(/\s/g, "")] = form.decimal.checked ? numbers(data) : data;
     }
-    const found = await api("POST", "translate/registers", { given, [kind]: name.join(":") });
+    const response = await api("POST", "translate/registers", { given, [kind]: name.join(":") });
     return [
-      table(["Tag", "Value", "Unit", "Quality", "Meaning"], found.tags.map((one) => [one.tag, text(one.value), one.unit, one.quality, one.description])),
-      found.messages.length ? element("h2", {}, "Published") : null, ...messages(found.messages),
+      table(["Tag", "Value", "Unit", "Quality", "Description"], response.tags.map((tag) => [tag.tag, text(tag.value), tag.unit, tag.quality, tag.description])),
+      response.messages.length ? element("h2", {}, "Published") : null, ...messages(response.messages),
     ];
   },
   async message(form) {
-    const found = await api("POST", "translate/message", { topic: form.topic.value, payload: form.payload.value });
+    const response = await api("POST", "translate/message", { topic: form.topic.value, payload: form.payload.value });
     return [
-      element("p", { className: "large" }, `${found.tag} ← ${text(found.value)}`),
-      found.sent.length ? table(["Request to the device"], found.sent.map((one) => [element("code", {}, one)])) : null,
+      element("p", { className: "large" }, `${response.tag} ← ${text(response.value)}`),
+      response.sent.length ? table(["Request to the device"], response.sent.map((request) => [element("code", {}, request)])) : null,
     ];
   },
   async document(form) {
-    const found = await api("POST", "translate/document", { map: form.map.value, text: form.text.value });
-    return found.length ? messages(found) : [element("p", { className: "hint" }, "The map makes no message of it.")];
+    const response = await api("POST", "translate/document", { map: form.map.value, text: form.text.value });
+    return response.length ? messages(response) : [element("p", { className: "hint" }, "The map produces no message for this document.")];
   },
 };
 
-for (const [way, translate] of Object.entries(ways)) {
-  const form = document.getElementById(way);
+for (const [inputType, translate] of Object.entries(translators)) {
+  const form = document.getElementById(inputType);
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     try {
@@ -75,13 +75,13 @@ for (const [way, translate] of Object.entries(ways)) {
       result.replaceChildren(element("p", { className: "notice bad", role: "alert" }, error.message));
     }
   });
-  document.getElementById(`way-${way}`).onclick = () => choose(way);
+  document.getElementById(`way-${inputType}`).onclick = () => choose(inputType);
 }
 
-function choose(way) {
-  for (const name of Object.keys(ways)) {
-    document.getElementById(name).hidden = name !== way;
-    document.getElementById(`way-${name}`).setAttribute("aria-pressed", String(name === way));
+function choose(inputType) {
+  for (const name of Object.keys(translators)) {
+    document.getElementById(name).hidden = name !== inputType;
+    document.getElementById(`way-${name}`).setAttribute("aria-pressed", String(name === inputType));
   }
   result.replaceChildren();
 }
@@ -90,13 +90,13 @@ for (const button of document.querySelectorAll(".maps button")) {
   button.onclick = async () => {
     const { map } = button.closest("tr").dataset;
     button.disabled = true;
-    let said;
+    let outcome;
     try {
-      const found = await api("POST", `maps/${encodeURIComponent(map)}/cases`);
-      said = found.faults.length ? element("span", { className: "fault" }, found.faults.join("\n")) : `all ${found.cases} hold`;
+      const response = await api("POST", `maps/${encodeURIComponent(map)}/cases`);
+      outcome = response.faults.length ? element("span", { className: "fault" }, response.faults.join("\n")) : `all ${response.cases} passed`;
     } catch (error) {
-      said = element("span", { className: "fault" }, error.message);
+      outcome = element("span", { className: "fault" }, error.message);
     }
-    button.replaceWith(said);
+    button.replaceWith(outcome);
   };
 }

@@ -1,7 +1,7 @@
-// A chart of past values that goes on with live ones.
+// A chart of historical values that is extended with live values.
 //
-// Each step of time is a column from the lowest to the highest value in it, so that no peak is lost however far one
-// zooms out. Where there was no good value there is no column: nothing is drawn across a gap.
+// Each time step is a column from its lowest to its highest value, so no peak is lost at any zoom level.
+// A step without a good value has no column: nothing is drawn across a gap.
 
 import { api, formatOf, gatewayNow, onLive, valueAt, valueText } from "./console.js";
 import { timeText, zoneName } from "./texts.js";
@@ -10,38 +10,38 @@ import uPlot from "./vendor/uplot.js";
 const COLUMN_PX = 2;
 const SHORTEST_MS = 1000;
 const LONGEST_MS = 20 * 365 * 86400000;
-const AGAIN_MS = 60000; // live columns know one value a second; what was between comes with the next loading
-const HOLD_MS = 3500; // with a longer silence nobody knows what was between
+const RELOAD_MS = 60000; // live columns get one value per second; a reload adds the values in between
+const HOLD_MS = 3500; // across a longer gap between messages, the value is unknown
 const TRAIL = 120;
-const SHADE = 0.14; // how much of its colour a tag gives to times without a good value
+const SHADE = 0.14; // opacity of the shading for periods without a good value
 const COLOURS = 8;
 
 const style = (name) => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
-export const colour = (place) => style(`--line-${(place % COLOURS) + 1}`);
+export const colour = (index) => style(`--line-${(index % COLOURS) + 1}`);
 
 export class Trend {
   /**
-   * `legend()`: elements with data-tag and data-name, one for each tag, in order; .cursor in it shows the value at the
-   * pointer. `span`: of time, in ms. `moved(trend)`: after it shows another time. `height`: in px.
+   * `legend()` returns one element per tag, in order, with data-tag and data-name. Its .cursor child shows the value at
+   * the cursor. `span` is in ms and `height` in px. `moved(trend)` is called after the time range changes.
    */
   constructor(element, { legend, span, end = null, moved = () => {}, height = 320, isFixed = false }) {
     this.element = element;
     this.legend = legend;
     this.span = span;
-    this.end = end; // null: it goes on with the time
+    this.end = end; // null: follow the current time
     this.moved = moved;
     this.height = height;
-    this.data = null; // as the API gives it
+    this.data = null; // in the format of the history API
     this.loading = 0;
     this.plot = null;
-    this.trail = []; // what the last messages said: the past comes later than the present
-    this.reached = 0; // until when `data` is filled
-    this.fault = ""; // why there is no past
+    this.trail = []; // recent live samples, which can arrive before the history does
+    this.reached = 0; // the time up to which `data` is filled
+    this.fault = ""; // why no history is shown
     element.style.minHeight = `${height}px`;
     if (!isFixed) this.#listen();
     new ResizeObserver(() => this.plot?.setSize(this.#size())).observe(element);
-    if (gatewayNow()) this.trail.push(this.#present());
-    onLive(() => this.#goOn());
+    if (gatewayNow()) this.trail.push(this.#liveSample());
+    onLive(() => this.#appendLive());
   }
 
   get range() {
@@ -49,7 +49,7 @@ export class Trend {
     return [end - this.span, end];
   }
 
-  /** Another time; `end` null: up to now, and on. */
+  /** Shows a time range. If `end` is null, the chart follows the current time. */
   show(span, end) {
     this.span = Math.min(Math.max(span, SHORTEST_MS), LONGEST_MS);
     this.end = end !== null && gatewayNow() && end >= gatewayNow() ? null : end;
@@ -59,7 +59,7 @@ export class Trend {
     this.waiting = setTimeout(() => this.load(), 150);
   }
 
-  /** `share`: of the width, from the left, where time stays. */
+  /** Zooms around the point at `share`, a fraction of the width from the left. */
   zoom(factor, share = this.end === null ? 1 : 0.5) {
     const [begin, end] = this.range;
     const span = this.span * factor;
@@ -71,10 +71,10 @@ export class Trend {
     this.show(this.span, this.range[1] + this.span * share);
   }
 
-  /** Asks for what is in sight. */
+  /** Loads the history of the visible range. */
   async load() {
     const tags = this.legend().map((row) => row.dataset.name);
-    const mine = ++this.loading;
+    const requestNumber = ++this.loading;
     if (!tags.length) {
       this.data = null;
       this.plot?.destroy();
@@ -82,8 +82,8 @@ export class Trend {
       return;
     }
     this.element.setAttribute("aria-busy", "true");
-    if (!gatewayNow()) await firstMessage(); // the clock of this computer may be another one
-    if (mine !== this.loading) return;
+    if (!gatewayNow()) await firstMessage(); // the browser's clock may differ from the gateway's
+    if (requestNumber !== this.loading) return;
     const [begin, end] = this.range;
     const query = new URLSearchParams(tags.map((tag) => ["tag", tag]));
     query.set("from", new Date(begin).toISOString());
@@ -91,32 +91,32 @@ export class Trend {
     query.set("points", Math.max(50, Math.min(1000, Math.round(this.element.clientWidth / COLUMN_PX))));
     try {
       const data = await api("GET", `history?${query}`);
-      if (mine !== this.loading) return;
+      if (requestNumber !== this.loading) return;
       this.data = data;
       this.loaded = performance.now();
       this.reached = data.to;
-      if (this.end === null) this.trail.forEach((now, place) => { if (place) this.#fill(this.trail[place - 1], now); });
-      this.fault = data.series.some((one) => one.low?.length) ? "" : "Nothing was recorded in this time.";
+      if (this.end === null) this.trail.forEach((now, index) => { if (index) this.#fill(this.trail[index - 1], now); });
+      this.fault = data.series.some((line) => line.low?.length) ? "" : "No data in this time range.";
       this.#draw();
     } catch (error) {
-      if (mine !== this.loading) return;
-      this.fault = `The past cannot be shown: ${error.message}`;
-      this.#say(this.fault);
-      if (!this.data && this.end === null) this.#begin(end); // but what comes from here on
+      if (requestNumber !== this.loading) return;
+      this.fault = `Cannot load the history: ${error.message}`;
+      this.#showNote(this.fault);
+      if (!this.data && this.end === null) this.#startEmpty(end); // still show live values
     } finally {
       this.element.removeAttribute("aria-busy");
     }
   }
 
-  #begin(end) {
+  #startEmpty(end) {
     const series = this.legend().map((row) => ({ name: row.dataset.name, unit: row.querySelector(".unit")?.textContent, ...formatOf(row) }));
     this.reached = Math.round(this.trail[0]?.at ?? end);
     this.data = { from: this.reached, to: this.reached, step: Math.max(1, Math.round(this.span / 500)), series };
-    this.trail.forEach((now, place) => { if (place) this.#fill(this.trail[place - 1], now); });
+    this.trail.forEach((now, index) => { if (index) this.#fill(this.trail[index - 1], now); });
     this.#draw();
   }
 
-  #say(text) {
+  #showNote(text) {
     this.note ??= this.element.appendChild(Object.assign(document.createElement("p"), { className: "hint" }));
     if (this.note.textContent !== text) this.note.textContent = text;
   }
@@ -127,15 +127,15 @@ export class Trend {
 
   #columns() {
     const { from, step, series } = this.data;
-    const count = Math.max(1, ...series.map((one) => one.low?.length || 0));
-    const times = Array.from({ length: count }, (_, place) => from + place * step);
-    return [times, ...series.map((one) => times.map((_, place) => one.high?.[place] ?? null))];
+    const count = Math.max(1, ...series.map((line) => line.low?.length || 0));
+    const times = Array.from({ length: count }, (_, index) => from + index * step);
+    return [times, ...series.map((line) => times.map((_, index) => line.high?.[index] ?? null))];
   }
 
   #draw() {
     const { series } = this.data;
-    const units = [...new Set(series.map((one) => one.unit || ""))];
-    const key = JSON.stringify([units, series.map((one) => one.name)]);
+    const units = [...new Set(series.map((line) => line.unit || ""))];
+    const key = JSON.stringify([units, series.map((line) => line.name)]);
     if (this.plot && this.key === key) {
       this.plot.setData(this.#columns(), false);
       this.#scale();
@@ -154,17 +154,17 @@ export class Trend {
       select: { show: true },
       scales: {
         x: { time: true },
-        ...Object.fromEntries(units.map((unit) => [`y ${unit}`, { range: () => this.#heights(unit) }])),
+        ...Object.fromEntries(units.map((unit) => [`y ${unit}`, { range: () => this.#valueRange(unit) }])),
       },
       axes: [
         { ...axis, values: timeLabels, space: 80 },
-        ...units.slice(0, 2).map((unit, place) => ({
-          ...axis, scale: `y ${unit}`, side: place ? 1 : 3, size: this.element.clientWidth < 500 ? 44 : 60, label: unit || undefined, labelSize: unit ? 16 : 0,
-          labelFont: axis.font, grid: place ? { show: false } : grid,
+        ...units.slice(0, 2).map((unit, index) => ({
+          ...axis, scale: `y ${unit}`, side: index ? 1 : 3, size: this.element.clientWidth < 500 ? 44 : 60, label: unit || undefined, labelSize: unit ? 16 : 0,
+          labelFont: axis.font, grid: index ? { show: false } : grid,
         })),
       ],
-      series: [{}, ...series.map((one) => ({ scale: `y ${one.unit || ""}`, paths: () => null, points: { show: false } }))],
-      hooks: { draw: [() => this.#paint()], setSelect: [() => this.#selected()], setCursor: [() => this.#point()] },
+      series: [{}, ...series.map((line) => ({ scale: `y ${line.unit || ""}`, paths: () => null, points: { show: false } }))],
+      hooks: { draw: [() => this.#paint()], setSelect: [() => this.#selected()], setCursor: [() => this.#showCursorValues()] },
     };
     this.plot = new uPlot(options, this.#columns(), this.element);
     this.#scale();
@@ -175,23 +175,23 @@ export class Trend {
     this.plot.setScale("x", { min, max });
   }
 
-  /** From the lowest to the highest value in sight, with some air. */
-  #heights(unit) {
+  /** Returns the range of the visible values with this unit, with some padding. */
+  #valueRange(unit) {
     const { from, step, series } = this.data;
     const [begin, end] = this.range;
     let [low, high] = [Infinity, -Infinity];
-    for (const one of series) {
-      if ((one.unit || "") !== unit) continue;
-      one.low?.forEach((number, place) => {
-        const at = from + place * step;
+    for (const line of series) {
+      if ((line.unit || "") !== unit) continue;
+      line.low?.forEach((number, index) => {
+        const at = from + index * step;
         if (number === null || at + step < begin || at > end) return;
         low = Math.min(low, number);
-        high = Math.max(high, one.high[place]);
+        high = Math.max(high, line.high[index]);
       });
     }
     if (low > high) return [0, 1];
-    const air = (high - low) * 0.06 || Math.abs(high) * 0.05 || 1;
-    return [low - air, high + air];
+    const padding = (high - low) * 0.06 || Math.abs(high) * 0.05 || 1;
+    return [low - padding, high + padding];
   }
 
   #paint() {
@@ -204,22 +204,22 @@ export class Trend {
     ctx.beginPath();
     ctx.rect(bbox.left, bbox.top, bbox.width, bbox.height);
     ctx.clip();
-    /** `draw(left, width, share, place)` for each column in sight. `share`: of its time, from the left, with a good value. */
-    const columns = (one, draw) => {
+    /** Calls `draw(left, width, share, index)` for each visible column. `share` is its fraction, from the left, with a good value. */
+    const columns = (line, draw) => {
       const shares = new Map();
-      for (let i = 0; i < one.partly?.length; i += 2) shares.set(one.partly[i], one.partly[i + 1]);
-      one.low?.forEach((low, place) => {
-        const at = from + place * step;
+      for (let i = 0; i < line.partly?.length; i += 2) shares.set(line.partly[i], line.partly[i + 1]);
+      line.low?.forEach((low, index) => {
+        const at = from + index * step;
         const [left, right] = [at, Math.min(at + step, now)].map((time) => Math.round(plot.valToPos(time, "x", true)));
         if (at >= now || right < bbox.left || left > bbox.left + bbox.width) return;
-        draw(left, Math.max(ratio, right - left), low === null ? 0 : shares.get(place) ?? 1, place);
+        draw(left, Math.max(ratio, right - left), low === null ? 0 : shares.get(index) ?? 1, index);
       });
     };
     let hasGap = false;
     ctx.globalAlpha = SHADE / Math.sqrt(series.length);
-    series.forEach((one, number) => {
+    series.forEach((line, number) => {
       ctx.fillStyle = colour(number);
-      columns(one, (left, width, share) => {
+      columns(line, (left, width, share) => {
         if (share === 1) return;
         hasGap = true;
         const shaded = Math.max(ratio, Math.round(width * (1 - share)));
@@ -227,33 +227,33 @@ export class Trend {
       });
     });
     ctx.globalAlpha = 1;
-    series.forEach((one, number) => {
-      const scale = `y ${one.unit || ""}`;
-      const line = 1.6 * ratio;
+    series.forEach((line, number) => {
+      const scale = `y ${line.unit || ""}`;
+      const thickness = 1.6 * ratio;
       ctx.fillStyle = colour(number);
-      columns(one, (left, width, share, place) => {
+      columns(line, (left, width, share, index) => {
         if (share === 0) return;
-        const top = plot.valToPos(one.high[place], scale, true);
-        const height = plot.valToPos(one.low[place], scale, true) - top;
-        ctx.fillRect(left, top - line / 2, width * share, height + line);
+        const top = plot.valToPos(line.high[index], scale, true);
+        const height = plot.valToPos(line.low[index], scale, true) - top;
+        ctx.fillRect(left, top - thickness / 2, width * share, height + thickness);
       });
     });
     ctx.restore();
-    this.#say(this.fault || (hasGap ? "Shaded: no good value then." : ""));
+    this.#showNote(this.fault || (hasGap ? "Shaded areas have no good values." : ""));
   }
 
-  /** What was at the pointer. */
-  #point() {
+  /** Shows the values at the cursor in the legend. */
+  #showCursorValues() {
     const { idx, left } = this.plot.cursor;
     const rows = this.legend();
     const isOut = idx === null || idx === undefined || left < 0;
-    this.data.series.forEach((one, number) => {
+    this.data.series.forEach((line, number) => {
       const cursor = rows[number]?.querySelector(".cursor");
       if (!cursor) return;
-      const [low, high] = isOut ? [undefined, undefined] : [one.low?.[idx], one.high?.[idx]];
+      const [low, high] = isOut ? [undefined, undefined] : [line.low?.[idx], line.high?.[idx]];
       if (low === undefined) cursor.textContent = "";
       else if (low === null) cursor.textContent = "no good value";
-      else cursor.textContent = low === high ? valueText(low, one) : `${valueText(low, one)} to ${valueText(high, one)}`;
+      else cursor.textContent = low === high ? valueText(low, line) : `${valueText(low, line)} to ${valueText(high, line)}`;
     });
     this.element.title = isOut ? "" : timeText(this.data.from + idx * this.data.step);
   }
@@ -266,18 +266,18 @@ export class Trend {
     this.show(end - begin, end);
   }
 
-  #present() {
+  #liveSample() {
     return { at: gatewayNow(), numbers: this.legend().map((row) => numberOf(valueAt(row))) };
   }
 
-  /** Columns of the present, from live values. */
-  #goOn() {
-    const now = this.#present();
+  /** Extends the chart with live values. */
+  #appendLive() {
+    const now = this.#liveSample();
     const before = this.trail.at(-1);
     this.trail.push(now);
     if (this.trail.length > TRAIL) this.trail.shift();
     if (!this.plot || !this.data || this.end !== null || document.hidden) return;
-    if (!before || !isContinuous(before, now) || performance.now() - this.loaded > Math.max(AGAIN_MS, this.data.step)) {
+    if (!before || !isContinuous(before, now) || performance.now() - this.loaded > Math.max(RELOAD_MS, this.data.step)) {
       this.loaded = performance.now();
       this.load();
       return;
@@ -287,31 +287,31 @@ export class Trend {
     this.#scale();
   }
 
-  /** Between two messages a value was what the first one said. */
+  /** Fills the columns between two live samples, holding the value of the first. */
   #fill(before, now) {
     const { from, step, series } = this.data;
-    const placeOf = (time) => Math.floor((time - from) / step);
+    const indexAt = (time) => Math.floor((time - from) / step);
     if (now.at <= this.reached) return;
-    const [first, last] = [placeOf(Math.max(this.reached, before.at)), placeOf(now.at)];
-    series.forEach((one, number) => {
-      one.low ??= [];
-      one.high ??= [];
-      const add = (place, known) => {
-        while (one.low.length <= place) {
-          one.low.push(null);
-          one.high.push(null);
+    const [first, last] = [indexAt(Math.max(this.reached, before.at)), indexAt(now.at)];
+    series.forEach((line, number) => {
+      line.low ??= [];
+      line.high ??= [];
+      const add = (index, value) => {
+        while (line.low.length <= index) {
+          line.low.push(null);
+          line.high.push(null);
         }
-        if (known === null || known === undefined) return;
-        one.low[place] = Math.min(one.low[place] ?? known, known);
-        one.high[place] = Math.max(one.high[place] ?? known, known);
+        if (value === null || value === undefined) return;
+        line.low[index] = Math.min(line.low[index] ?? value, value);
+        line.high[index] = Math.max(line.high[index] ?? value, value);
       };
-      if (isContinuous(before, now)) for (let place = first; place <= last; place += 1) add(place, before.numbers[number]);
+      if (isContinuous(before, now)) for (let index = first; index <= last; index += 1) add(index, before.numbers[number]);
       add(last, now.numbers[number]);
     });
     this.reached = now.at;
   }
 
-  // Wheel, fingers and keys
+  // Mouse wheel, touch and keyboard
 
   #listen() {
     const { element } = this;
@@ -347,7 +347,7 @@ export class Trend {
       const width = this.plot.over.clientWidth;
       if (after.length === 1) this.pan((before[0] - after[0]) / width);
       else if (after.length === 2) {
-        const [was, is] = [before, after].map(([one, other]) => Math.max(20, Math.abs(one - other)));
+        const [was, is] = [before, after].map(([a, b]) => Math.max(20, Math.abs(a - b)));
         this.zoom(was / is, shareAt((after[0] + after[1]) / 2));
       }
     });
@@ -355,27 +355,27 @@ export class Trend {
   }
 }
 
-const firstMessage = () => new Promise((go) => {
-  onLive(go);
-  setTimeout(go, 2000);
+const firstMessage = () => new Promise((resolve) => {
+  onLive(resolve);
+  setTimeout(resolve, 2000);
 });
 
 const isContinuous = (before, now) => now.at >= before.at && now.at - before.at < HOLD_MS;
 
-/** A good number, or null. */
+/** Returns the value as a number if it is numeric and good, otherwise null. */
 function numberOf({ value = null, quality = 0 } = {}) {
   const number = ["boolean", "bigint"].includes(typeof value) ? Number(value) : value;
   return typeof number === "number" && !quality ? number : null;
 }
 
-/** "08:06", and the day where it is another one. */
+/** Returns axis labels such as "08:06", with the date added where it changes. */
 function timeLabels(plot, splits, _axis, _space, increment) {
   let before = "";
   return splits.map((time) => {
     const [day, clock] = timeText(time).split(" ");
     const text = increment >= 86400000 ? day : clock.slice(0, increment < 60000 ? 8 : 5);
-    const shown = increment < 86400000 && day !== before ? `${text}\n${day}` : text;
+    const label = increment < 86400000 && day !== before ? `${text}\n${day}` : text;
     before = day;
-    return shown;
+    return label;
   });
 }

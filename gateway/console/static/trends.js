@@ -1,4 +1,4 @@
-// The page of trends: what it shows stands in its address.
+// The Trends page. The selected tags and time range are stored in the URL.
 
 import { api, base, timeText } from "./console.js";
 import { colour, Trend } from "./trend.js";
@@ -8,8 +8,8 @@ const legend = document.getElementById("legend");
 const rows = () => [...legend.querySelectorAll("tr[data-name]")];
 const buttons = [...document.querySelectorAll("[data-span]")];
 
-/** Others tags: the page is loaded anew, at the same time. */
-function use(names) {
+/** Reloads the page with these tags and the same time range. */
+function reloadWithTags(names) {
   address.searchParams.delete("tag");
   for (const name of names) address.searchParams.append("tag", name);
   location.replace(address);
@@ -20,10 +20,10 @@ function moved(trend) {
   if (trend.end === null) address.searchParams.delete("to");
   else address.searchParams.set("to", Math.round(trend.end));
   history.replaceState(null, "", address);
-  say(trend);
+  showRange(trend);
 }
 
-function say(trend) {
+function showRange(trend) {
   const [begin, end] = trend.range;
   document.getElementById("range").textContent = `${timeText(begin)} to ${trend.end === null ? "now" : timeText(end)}.`;
   document.getElementById("live").setAttribute("aria-pressed", trend.end === null);
@@ -37,23 +37,23 @@ function say(trend) {
   link.hidden = !rows().length;
 }
 
-rows().forEach((row, place) => row.querySelector(".key").style.setProperty("background", colour(place)));
+rows().forEach((row, index) => row.querySelector(".key").style.setProperty("background", colour(index)));
 
 const to = Number(address.searchParams.get("to")) || null;
 const trend = new Trend(document.getElementById("trend"), {
   legend: rows, span: Number(address.searchParams.get("span")) || 3600000, end: to, moved, height: Math.max(260, Math.min(460, innerHeight - 380)),
 });
-say(trend);
+showRange(trend);
 trend.load();
 
 for (const button of buttons) button.addEventListener("click", () => trend.show(Number(button.dataset.span), trend.end));
-const acts = { back: () => trend.pan(-0.5), on: () => trend.pan(0.5), out: () => trend.zoom(2), in: () => trend.zoom(0.5), live: () => trend.show(trend.span, null) };
-for (const [id, act] of Object.entries(acts)) document.getElementById(id).addEventListener("click", act);
+const actions = { back: () => trend.pan(-0.5), on: () => trend.pan(0.5), out: () => trend.zoom(2), in: () => trend.zoom(0.5), live: () => trend.show(trend.span, null) };
+for (const [id, act] of Object.entries(actions)) document.getElementById(id).addEventListener("click", act);
 
 legend.addEventListener("click", ({ target }) => {
   if (!target.matches(".remove")) return;
-  const gone = target.closest("tr").dataset.name;
-  use(rows().map((row) => row.dataset.name).filter((name) => name !== gone));
+  const removed = target.closest("tr").dataset.name;
+  reloadWithTags(rows().map((row) => row.dataset.name).filter((name) => name !== removed));
 });
 
 // Adding a tag
@@ -63,24 +63,24 @@ if (form) {
   const field = form.elements.find;
   const problem = document.getElementById("add-problem");
   const names = document.getElementById("names");
-  let waiting;
+  let debounceTimer;
 
   const find = async () => (await api("GET", `tags?${new URLSearchParams({ find: field.value, limit: 20 })}`)).tags.map((tag) => tag.name);
 
   field.addEventListener("input", () => {
-    clearTimeout(waiting);
-    waiting = setTimeout(async () => {
+    clearTimeout(debounceTimer);
+    debounceTimer = setTimeout(async () => {
       names.replaceChildren(...(await find()).map((name) => Object.assign(document.createElement("option"), { value: name })));
     }, 200);
   });
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
-    const found = await find();
-    const name = found.includes(field.value) ? field.value : found.length === 1 ? found[0] : undefined;
-    if (name === undefined) problem.textContent = found.length ? "Several tags fit: choose one of the list." : "No tag fits.";
+    const matches = await find();
+    const name = matches.includes(field.value) ? field.value : matches.length === 1 ? matches[0] : undefined;
+    if (name === undefined) problem.textContent = matches.length ? "Several tags match. Choose one from the list." : "No matching tags.";
     else {
       field.value = "";
-      use([...rows().map((row) => row.dataset.name), name]);
+      reloadWithTags([...rows().map((row) => row.dataset.name), name]);
     }
   });
 }

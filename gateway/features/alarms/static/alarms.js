@@ -1,34 +1,34 @@
-// Alarms: acknowledging, shelving, notes, and test messages.
+// The alarm pages: acknowledging, shelving, comments and test notifications.
 
 import { api, guard, onLive } from "./console.js";
 
 const dialog = document.getElementById("act");
 const form = dialog?.querySelector("form");
-let chosen = []; // { name, sequence } of those the dialog is about
+let chosen = []; // { name, sequence } of the selected alarms
 
-const seen = (row) => ({ name: row.dataset.alarm, sequence: Number(row.dataset.sequence) });
+const alarmOf = (row) => ({ name: row.dataset.alarm, sequence: Number(row.dataset.sequence) });
 const refresh = () => document.body.dispatchEvent(new Event("alarms"));
 
-/** An alarm that became active again since it was shown is not touched: the gateway compares the sequence. */
-async function act(alarms, wish) {
-  const faults = [];
+/** Applies an action and returns the errors. The gateway does not acknowledge an alarm whose sequence has changed since it was shown. */
+async function act(alarms, request) {
+  const errors = [];
   for (const { name, sequence } of alarms) {
     try {
-      await api("PUT", "alarms", { ...wish, name: [name], ...(wish.do === "acknowledge" ? { sequence } : {}) });
+      await api("PUT", "alarms", { ...request, name: [name], ...(request.do === "acknowledge" ? { sequence } : {}) });
     } catch (error) {
-      faults.push(`${name}: ${error.message}`);
+      errors.push(`${name}: ${error.message}`);
     }
   }
   refresh();
-  return faults;
+  return errors;
 }
 
-function tell(faults) {
-  if (!faults.length) return;
+function showErrors(errors) {
+  if (!errors.length) return;
   const notice = document.createElement("p");
   notice.className = "notice bad";
   notice.setAttribute("role", "alert");
-  notice.textContent = faults.join("; ");
+  notice.textContent = errors.join("; ");
   document.getElementById("alarms").before(notice);
   setTimeout(() => notice.remove(), 15000);
 }
@@ -37,37 +37,37 @@ document.addEventListener("click", async ({ target }) => {
   const button = target.closest("[data-do]");
   if (!button) return;
   const rows = "all" in button.dataset ? document.querySelectorAll(".alarm.waits") : [button.closest(".alarm")];
-  chosen = [...rows].map(seen);
+  chosen = [...rows].map(alarmOf);
   if (button.dataset.do !== "more") {
     button.disabled = true;
-    tell(await act(chosen, { do: button.dataset.do }));
+    showErrors(await act(chosen, { do: button.dataset.do }));
     return;
   }
   document.getElementById("act-title").textContent = chosen[0].name;
   document.getElementById("act-fault").hidden = true;
   form.reset();
-  showFor();
+  updateFields();
   dialog.showModal();
 });
 
-const showFor = () => {
+const updateFields = () => {
   const isShelve = form.elements.do.value === "shelve";
   document.getElementById("act-for").hidden = !isShelve;
-  document.getElementById("act-why").textContent = isShelve ? "Reason" : "Note";
+  document.getElementById("act-why").textContent = isShelve ? "Reason" : "Comment";
   form.elements.why.required = isShelve;
 };
-form?.elements.do.addEventListener("change", showFor);
+form?.elements.do.addEventListener("change", updateFields);
 form?.addEventListener("submit", async (event) => {
   if (!event.submitter?.value) return;
   event.preventDefault();
-  const wish = { do: form.elements.do.value };
-  if (form.elements.why.value.trim()) wish.why = form.elements.why.value.trim();
-  if (wish.do === "shelve") wish.for = form.elements.for.value;
-  const faults = await act(chosen, wish);
-  const fault = document.getElementById("act-fault");
-  fault.textContent = faults.join("; ");
-  fault.hidden = !faults.length;
-  if (!faults.length) dialog.close();
+  const request = { do: form.elements.do.value };
+  if (form.elements.why.value.trim()) request.why = form.elements.why.value.trim();
+  if (request.do === "shelve") request.for = form.elements.for.value;
+  const errors = await act(chosen, request);
+  const errorNotice = document.getElementById("act-fault");
+  errorNotice.textContent = errors.join("; ");
+  errorNotice.hidden = !errors.length;
+  if (!errors.length) dialog.close();
 });
 guard(() => Boolean(dialog?.open));
 
@@ -82,7 +82,7 @@ onLive((message) => {
   [waiting, newest] = [unacknowledged, last];
 });
 
-// History: a test message
+// History page: test notifications
 
 document.addEventListener("click", async ({ target }) => {
   const button = target.closest("[data-test]");
@@ -92,9 +92,9 @@ document.addEventListener("click", async ({ target }) => {
   result.textContent = `Sending a test to ${button.dataset.test} …`;
   try {
     await api("POST", `notifications/${encodeURIComponent(button.dataset.test)}/test`);
-    result.textContent = `${button.dataset.test} has taken the test message.`;
+    result.textContent = `${button.dataset.test} accepted the test message.`;
   } catch (error) {
-    result.textContent = `${button.dataset.test}${error.status === 409 ? "" : " was not reached"}: ${error.message}`;
+    result.textContent = `${button.dataset.test}${error.status === 409 ? "" : " could not be reached"}: ${error.message}`;
   }
   button.disabled = false;
 });

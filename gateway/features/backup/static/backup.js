@@ -1,9 +1,9 @@
 // Backup, restore and factory reset.
 
 import { api, base, guard, timeText } from "./console.js";
-import { attempt, result, tell } from "./system.js";
+import { attempt, result, showResult } from "./system.js";
 
-const PIECE_BYTES = 4 << 20;
+const CHUNK_BYTES = 4 << 20;
 
 /** Fills the list with this id, and hides it if there are no lines. */
 function showList(id, lines) {
@@ -15,7 +15,7 @@ function showList(id, lines) {
   return list;
 }
 
-// What it says stands below the form that asked, where people look.
+// Move the result notice below the form that was submitted.
 document.addEventListener("submit", ({ target }) => { if (result) target.after(result); }, true);
 
 document.getElementById("back-up")?.addEventListener("submit", (event) => {
@@ -23,98 +23,98 @@ document.getElementById("back-up")?.addEventListener("submit", (event) => {
   attempt(async () => {
     await api("POST", "backup", { passphrase: event.target.elements.passphrase.value });
     event.target.reset();
-    tell("");
+    showResult("");
     document.body.dispatchEvent(new Event("refresh"));
   });
 });
 
-const restoring = document.getElementById("restore");
-const confirming = document.getElementById("confirm");
+const restoreForm = document.getElementById("restore");
+const confirmForm = document.getElementById("confirm");
 let isBusy = false;
-guard(() => isBusy || (confirming && !confirming.hidden));
+guard(() => isBusy || (confirmForm && !confirmForm.hidden));
 
 async function upload(file) {
   const progress = document.getElementById("progress");
   progress.hidden = false;
-  for (let from = 0; from === 0 || from < file.size; from += PIECE_BYTES) {
+  for (let from = 0; from === 0 || from < file.size; from += CHUNK_BYTES) {
     const response = await fetch(new URL(`api/v1/restore/file?from=${from}`, base), {
-      method: "PUT", headers: { "X-CSRF-Token": document.body.dataset.csrf }, body: file.slice(from, from + PIECE_BYTES),
+      method: "PUT", headers: { "X-CSRF-Token": document.body.dataset.csrf }, body: file.slice(from, from + CHUNK_BYTES),
     });
     if (!response.ok) throw new Error((await response.json()).detail);
-    progress.value = Math.min(1, (from + PIECE_BYTES) / file.size);
+    progress.value = Math.min(1, (from + CHUNK_BYTES) / file.size);
   }
   progress.hidden = true;
 }
 
-/** What became of a job. It may be one during which the gateway begins again: then nobody answers for a while. */
-async function ended({ id }) {
+/** Polls a job until it ends. Tolerates a period without responses, because the gateway may restart during the job. */
+async function waitForJob({ id }) {
   for (;;) {
     const job = await api("GET", `jobs/${id}`).catch((error) => { if (error.status && error.status !== 503) throw error; });
     const last = job?.lines.at(-1) || "";
     if (job?.state === "done") return job;
-    if (job && job.state !== "running") throw new Error(last || `this was ${job.state}`);
-    if (last) tell(`${last} …`);
+    if (job && job.state !== "running") throw new Error(last || `job ${job.state}`);
+    if (last) showResult(`${last} …`);
     await new Promise((done) => { setTimeout(done, 500); });
   }
 }
 
-restoring?.addEventListener("submit", (event) => {
+restoreForm?.addEventListener("submit", (event) => {
   event.preventDefault();
-  confirming.hidden = true;
+  confirmForm.hidden = true;
   attempt(async () => {
     isBusy = true;
-    tell("Loading the file up, and reading all of it …");
+    showResult("Uploading and verifying the file …");
     try {
-      await upload(restoring.elements.file.files[0]);
-      const { backup: found } = await ended(await api("POST", "restore/look", { passphrase: restoring.elements.passphrase.value }));
-      const made = timeText(found.created_ms);
-      document.getElementById("contents").textContent = `It is a backup of ${found.gateway || "a gateway"}, made ${made} by version ${found.version}: `
-        + `${found.files} files, ${(found.size / 1e6).toFixed(1)} MB, all sound.`
-        + (found.missing.length ? ` These secrets are not in it, and stay if this gateway has them: ${found.missing.join(", ")}.` : "")
-        + (found.lacks_documents ? " Documents and patients are not in it; those of this gateway stay." : "");
-      showList("warnings", found.warnings);
+      await upload(restoreForm.elements.file.files[0]);
+      const { backup } = await waitForJob(await api("POST", "restore/look", { passphrase: restoreForm.elements.passphrase.value }));
+      const created = timeText(backup.created_ms);
+      document.getElementById("contents").textContent = `Backup of ${backup.gateway || "a gateway"}, created ${created} by version ${backup.version}: `
+        + `${backup.files} files, ${(backup.size / 1e6).toFixed(1)} MB, integrity verified.`
+        + (backup.missing.length ? ` These secrets are not in the backup, and are kept if this gateway has them: ${backup.missing.join(", ")}.` : "")
+        + (backup.lacks_documents ? " The backup contains no documents or patients; those on this gateway are kept." : "");
+      showList("warnings", backup.warnings);
       showList("notes", []);
-      confirming.hidden = false;
-      tell("");
+      confirmForm.hidden = false;
+      showResult("");
     } finally {
       isBusy = false;
     }
   });
 });
 
-confirming?.addEventListener("submit", (event) => {
+confirmForm?.addEventListener("submit", (event) => {
   event.preventDefault();
   attempt(async () => {
     const job = await api("POST", "restore", {
-      gateway: confirming.elements.gateway.value.trim(), passphrase: restoring.elements.passphrase.value,
+      gateway: confirmForm.elements.gateway.value.trim(), passphrase: restoreForm.elements.passphrase.value,
     });
-    confirming.hidden = true;
-    const { lines } = await ended(job);
-    tell(`Restored: ${lines.at(-1)}.`);
+    confirmForm.hidden = true;
+    const { lines } = await waitForJob(job);
+    showResult(`Restored: ${lines.at(-1)}.`);
     result.after(showList("notes", lines.slice(0, -1)));
   });
 });
 
-const resetting = document.getElementById("reset");
+const resetForm = document.getElementById("reset");
 
-/** Leads to the first page once nobody is administrator any more. */
-async function goToFirstPage() {
-  const found = await fetch(new URL("api/v1/entry", base)).then((response) => response.json()).catch(() => null);
-  if (found?.has_administrator === false) location.assign(new URL("login", base));
-  else setTimeout(goToFirstPage, 2000);
+/** Redirects to the login page once the reset has removed all administrators. */
+async function goToLoginPage() {
+  const entry = await fetch(new URL("api/v1/entry", base)).then((response) => response.json()).catch(() => null);
+  if (entry?.has_administrator === false) location.assign(new URL("login", base));
+  else setTimeout(goToLoginPage, 2000);
 }
 
-resetting?.addEventListener("submit", (event) => {
+resetForm?.addEventListener("submit", (event) => {
   event.preventDefault();
   attempt(async () => {
-    await api("POST", "reset", { gateway: resetting.elements.gateway.value.trim() });
-    tell("");
-    document.body.dataset.kind = "none"; // there is no password to ask for any more
-    for (const section of document.querySelectorAll("section.card")) if (!section.contains(resetting)) section.remove();
-    resetting.remove();
+    await api("POST", "reset", { gateway: resetForm.elements.gateway.value.trim() });
+    showResult("");
+    document.body.dataset.kind = "none"; // the reset deletes all passwords, so do not prompt for one
+    for (const section of document.querySelectorAll("section.card")) if (!section.contains(resetForm)) section.remove();
+    resetForm.remove();
     const done = document.getElementById("reset-done");
     done.hidden = false;
     done.focus();
-    setTimeout(goToFirstPage, 2000);
+    setTimeout(goToLoginPage, 2000);
   });
 });

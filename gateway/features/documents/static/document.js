@@ -1,12 +1,12 @@
-// One document: its content, for those who have the right. Nothing of it stays when the page is left.
+// The document page: shows the content to users with permission, and clears it when they leave the page.
 
 import "./forms.js";
 import { api } from "./console.js";
 import { element } from "./elements.js";
 
-const look = document.getElementById("look");
-const shown = document.getElementById("shown");
-const fault = document.getElementById("fault");
+const showButton = document.getElementById("look");
+const output = document.getElementById("shown");
+const errorNotice = document.getElementById("fault");
 const { document: id } = document.getElementById("inside").dataset;
 
 const line = (field) => element("tr", {}, element("td", {}, field.place), element("td", {}, field.name || ""), element("td", {}, field.text));
@@ -16,28 +16,28 @@ function part({ title = "", name = "", fields }) {
     element("table", { className: "plain" }, element("tbody", {}, fields.map(line)))];
 }
 
-const refusal = ({ destination, text }) => [element("h3", {}, `What ${destination} said when it refused it`),
+const rejection = ({ destination, text }) => [element("h3", {}, `Rejection response from ${destination}`),
   element("pre", { tabIndex: 0 }, text)];
 
-function parts(found) {
-  const made = found.parts?.length ? found.parts.flatMap(part) : [found.text
-    ? element("pre", { tabIndex: 0 }, found.text)
-    : element("p", { className: "empty" }, "This is no text: load the original.")];
-  if (found.trouble) made.unshift(element("p", { className: "notice uncertain" }, `Shown as text: ${found.trouble}`));
-  if (found.is_cut) made.push(element("p", { className: "hint" }, "There is more: load the original."));
-  return [...(found.refusals ?? []).flatMap(refusal), ...made];
+function parts(content) {
+  const nodes = content.parts?.length ? content.parts.flatMap(part) : [content.text
+    ? element("pre", { tabIndex: 0 }, content.text)
+    : element("p", { className: "empty" }, "This document is not text. Download the original to view it.")];
+  if (content.trouble) nodes.unshift(element("p", { className: "notice uncertain" }, `Shown as text: ${content.trouble}`));
+  if (content.is_cut) nodes.push(element("p", { className: "hint" }, "The content is truncated. Download the original to see all of it."));
+  return [...(content.refusals ?? []).flatMap(rejection), ...nodes];
 }
 
-look?.addEventListener("click", async () => {
-  look.disabled = true;
+showButton?.addEventListener("click", async () => {
+  showButton.disabled = true;
   try {
-    shown.replaceChildren(...parts(await api("GET", `documents/${id}/content`)));
-    fault.hidden = true;
+    output.replaceChildren(...parts(await api("GET", `documents/${id}/content`)));
+    errorNotice.hidden = true;
   } catch (error) {
-    fault.textContent = error.message;
-    fault.hidden = false;
+    errorNotice.textContent = error.message;
+    errorNotice.hidden = false;
   }
-  look.disabled = false;
+  showButton.disabled = false;
 });
 
-addEventListener("pagehide", () => shown?.replaceChildren());
+addEventListener("pagehide", () => output?.replaceChildren());

@@ -1,4 +1,4 @@
-// The list of documents. What people search for goes in the body of a request: it is in no address, log or history.
+// The document list. Search terms are sent in the request body, so they appear in no URL, log or browser history.
 
 import "./forms.js";
 import { api, base, timeText } from "./console.js";
@@ -6,31 +6,31 @@ import { element } from "./elements.js";
 
 const UNITS = ["B", "kB", "MB", "GB"];
 const form = document.getElementById("filter");
-const words = Object.fromEntries([...form.elements.outcome.options].map(({ value, text }) => [value, text]));
+const outcomeLabels = Object.fromEntries([...form.elements.outcome.options].map(({ value, text }) => [value, text]));
 const rows = document.querySelector("#found tbody");
 const older = document.getElementById("older");
 const none = document.getElementById("none");
-const fault = document.getElementById("fault");
+const errorNotice = document.getElementById("fault");
 let next = null;
-let asked = 0; // the number of the newest request: answers to others come too late
+let latestRequest = 0; // number of the latest request; responses to earlier requests are ignored
 
 function size(bytes) {
   const unit = Math.min(3, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
   return `${(bytes / 1000 ** unit).toFixed(unit && 1)} ${UNITS[unit]}`;
 }
 
-function row(one) {
-  const outcomes = Object.entries(one.outcomes).map(([name, { state, reason }]) => element("span", { className: state },
-    `${name}: ${words[state]}`, reason ? element("small", {}, reason) : null));
+function row(entry) {
+  const outcomes = Object.entries(entry.outcomes).map(([name, { state, reason }]) => element("span", { className: state },
+    `${name}: ${outcomeLabels[state]}`, reason ? element("small", {}, reason) : null));
   return element("tr", {},
-    element("td", {}, timeText(Date.parse(one.received))),
-    element("th", { scope: "row" }, element("a", { href: new URL(`documents/${one.id}`, base).href }, one.label || one.type),
-      element("small", {}, `${one.type}, ${size(one.size_bytes)}`)),
-    element("td", { "data-label": "from" }, one.source),
-    element("td", {}, outcomes.length ? outcomes : element("span", { className: "soft" }, "kept only: no route takes it")));
+    element("td", {}, timeText(Date.parse(entry.received))),
+    element("th", { scope: "row" }, element("a", { href: new URL(`documents/${entry.id}`, base).href }, entry.label || entry.type),
+      element("small", {}, `${entry.type}, ${size(entry.size_bytes)}`)),
+    element("td", { "data-label": "from" }, entry.source),
+    element("td", {}, outcomes.length ? outcomes : element("span", { className: "soft" }, "stored only: no route matched")));
 }
 
-function wanted() {
+function searchFilter() {
   const { outcome, source, for: to, from, find, place, text } = Object.fromEntries(new FormData(form));
   const filter = { outcome, for: to, from, find, source: source ? [source] : [] };
   if (place?.trim() && text?.trim()) filter.where = { [place.trim()]: text.trim() };
@@ -38,33 +38,33 @@ function wanted() {
 }
 
 async function load(before = "") {
-  asked += 1;
-  const number = asked;
+  latestRequest += 1;
+  const number = latestRequest;
   const isFiltered = [...new FormData(form).values()].some((value) => value.trim());
   try {
-    const found = await api("POST", "documents/search", { ...wanted(), before });
-    if (number !== asked) return;
-    const made = found.documents.map(row);
-    if (before) rows.append(...made);
-    else rows.replaceChildren(...made);
-    next = found.next;
+    const response = await api("POST", "documents/search", { ...searchFilter(), before });
+    if (number !== latestRequest) return;
+    const newRows = response.documents.map(row);
+    if (before) rows.append(...newRows);
+    else rows.replaceChildren(...newRows);
+    next = response.next;
     older.hidden = !next;
     none.hidden = rows.childElementCount > 0;
-    none.textContent = isFiltered ? "No document matches this search." : "No document has come in yet.";
+    none.textContent = isFiltered ? "No document matches this search." : "No documents received yet.";
     rows.parentElement.hidden = !none.hidden;
-    fault.hidden = true;
+    errorNotice.hidden = true;
   } catch (error) {
-    if (number !== asked) return;
-    fault.textContent = error.message;
-    fault.hidden = false;
+    if (number !== latestRequest) return;
+    errorNotice.textContent = error.message;
+    errorNotice.hidden = false;
   }
 }
 
 form.addEventListener("submit", (event) => { event.preventDefault(); load(); });
 for (const choice of form.querySelectorAll("select")) choice.addEventListener("change", () => load());
 older.addEventListener("click", () => load(next));
-// A search in documents is a look at them, which the audit has: it is not repeated by itself. Nor are longer lists.
+// A search in document content is audited, so it is not refreshed automatically. Neither is a list of more than 50 rows.
 document.body.addEventListener("refresh", () => {
-  if (!wanted().where && rows.childElementCount <= 50 && !rows.contains(document.activeElement)) load();
+  if (!searchFilter().where && rows.childElementCount <= 50 && !rows.contains(document.activeElement)) load();
 });
 load();
