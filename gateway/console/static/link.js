@@ -32,9 +32,9 @@ document.body.addEventListener("click", async ({ target }) => {
 
 const find = document.getElementById("find");
 if (find) {
-  const { isScanned, scan } = await import("./discovery.js");
+  const { canScan, scan } = await import("./discovery.js");
   find.onclick = () => scan({ name: document.getElementById("link").dataset.link, driver: find.dataset.driver });
-  isScanned(find.dataset.driver).then((isSupported) => { find.hidden = !isSupported; }, () => {});
+  canScan(find.dataset.driver).then((isSupported) => { find.hidden = !isSupported; }, () => {});
 }
 
 const watch = document.getElementById("watch");
