@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+import types
+from collections.abc import Coroutine, Generator, Iterator
 from contextlib import contextmanager
+from typing import Any, TypeVar
+
+T = TypeVar("T")
 
 
 class CancelledAfterStoring(asyncio.CancelledError):
@@ -32,3 +36,27 @@ def stray_cancellation_as_error() -> Iterator[None]:
         if is_cancelling():
             raise
         raise RuntimeError("it awaited a cancelled task without catching CancelledError") from error
+
+
+@types.coroutine
+def closed_at(deadline: asyncio.Timeout, coroutine: Coroutine[Any, Any, T]) -> Generator[Any, None, T]:
+    """Await `coroutine` inside `deadline`, and close it when the deadline expires.
+
+    A coroutine can catch `CancelledError` and continue, which defeats a timeout. A closed one cannot
+    continue.
+    """
+    thrown: BaseException | None = None
+    while True:
+        try:
+            future = coroutine.send(None) if thrown is None else coroutine.throw(thrown)
+        except StopIteration as stop:
+            result: T = stop.value
+            return result
+        try:
+            thrown = None
+            yield future
+        except BaseException as error:
+            if deadline.expired():
+                coroutine.close()
+                raise
+            thrown = error

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import Any, Final, TypeVar
 
 import msgspec
 
-from gateway.aio.cancellation import stray_cancellation_as_error
+from gateway.aio.cancellation import closed_at, stray_cancellation_as_error
 from gateway.api.ports import Ports
 from gateway.core.batch import Batch
 from gateway.core.bounded import Level
@@ -32,6 +31,7 @@ T = TypeVar("T")
 
 STOP_S: Final = 4.0  # for one service to end: it is left as it is then, and the others end in order
 INSTALLED_START_S: Final = 10.0  # for the service of an installed package to start, or to apply a reload
+CLEANUP_S: Final = 1.0  # after a timeout, before a call that ignores its cancellation is closed
 
 
 class ServiceKind(msgspec.Struct, frozen=True, kw_only=True):
@@ -109,8 +109,7 @@ class AttachedService(Part):
             )
             return
         try:
-            async with self._time_limit():
-                await self.service.start(_unless_failed(section))
+            await self._call(self.service.start(_unless_failed(section)))
         except Exception as error:
             if self.kind.is_vital:
                 raise
@@ -123,8 +122,7 @@ class AttachedService(Part):
         if not isinstance(self.service, FlowService) or isinstance(section, Exception):
             return 0
         try:
-            async with self._time_limit():
-                return await self.service.release(section)
+            return await self._call(self.service.release(section))
         except Exception as error:
             if not self.kind.installed_feature:
                 raise
@@ -141,8 +139,7 @@ class AttachedService(Part):
         if self._lacks_values(section):
             return True
         try:
-            async with self._time_limit():
-                is_complete = await self.service.reload(_unless_failed(section))
+            is_complete = await self._call(self.service.reload(_unless_failed(section)))
         except Exception as error:  # noqa: BLE001 - the service goes on as it was, and the others reload
             why = self._report("does not take over its new configuration", error)
             self._fault = f"goes on as before, its new configuration is not taken over: {why}"
@@ -155,8 +152,7 @@ class AttachedService(Part):
         """Stop the service. The caller has cleared `is_running`."""
         assert self.service is not None
         try:
-            async with _contained(STOP_S):
-                await self.service.stop()
+            await _contained(self.service.stop(), STOP_S)
         except Exception as error:  # noqa: BLE001 - the others must still stop in order
             self._report("does not end in order", error)
 
@@ -174,8 +170,8 @@ class AttachedService(Part):
         is_usable = not isinstance(section, Exception)
         return is_usable and isinstance(self.service, FlowService) and not self._is_connected
 
-    def _time_limit(self) -> AbstractAsyncContextManager[None]:
-        return _contained(INSTALLED_START_S if self.kind.installed_feature else None)
+    async def _call(self, call: Coroutine[Any, Any, T]) -> T:
+        return await _contained(call, INSTALLED_START_S if self.kind.installed_feature else None)
 
     def _runs_with(self, section: Any) -> None:
         self.is_running, self._fault = True, ""
@@ -295,14 +291,14 @@ class AttachedService(Part):
         return {"service": self.kind.name, **({"feature": feature} if feature else {})}
 
 
-@asynccontextmanager
-async def _contained(timeout_s: float | None) -> AsyncIterator[None]:
+async def _contained(call: Coroutine[Any, Any, T], timeout_s: float | None) -> T:
     """Limit the time of a call into a service, and turn each way in which it can fail into an `Exception`."""
     deadline = asyncio.timeout(timeout_s)
+    final_deadline = asyncio.timeout(None if timeout_s is None else timeout_s + CLEANUP_S)
     try:
         with stray_cancellation_as_error():
-            async with deadline:
-                yield
+            async with final_deadline, deadline:
+                return await closed_at(final_deadline, call)
     except TimeoutError as error:
         if not deadline.expired():
             raise

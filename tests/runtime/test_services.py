@@ -10,6 +10,7 @@ from typing import Any, Self
 import msgspec
 import pytest
 
+from gateway.aio.cancellation import is_cancelling
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.bounded import Bound, Level
@@ -18,7 +19,7 @@ from gateway.core.service import Service, ServiceHealth
 from gateway.pipeline.flow.service import FlowService
 from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import runtime
-from gateway.runtime.attached_service import ServiceKind
+from gateway.runtime.attached_service import AttachedService, ServiceKind
 from tests.aio.memory import until
 
 SITE = """
@@ -304,3 +305,36 @@ def test_one_that_is_told_of_values_starts_together_with_the_hub(
             assert health().ok
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("method", ["start", "reload", "stop"])
+def test_a_call_that_ignores_cancellation_still_times_out(
+    method: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    for name in ("STOP_S", "INSTALLED_START_S", "CLEANUP_S"):
+        monkeypatch.setattr(f"gateway.runtime.attached_service.{name}", 0.02)
+    events = []
+
+    async def retry(*_: object) -> None:
+        try:
+            for _attempt in range(3):
+                try:
+                    await asyncio.sleep(1)
+                except asyncio.CancelledError:
+                    events.append("cancelled")
+        finally:
+            events.append("ended")
+
+    async def main() -> None:
+        echo = Echo()
+        monkeypatch.setattr(echo, method, retry)
+        kind = ServiceKind(name="echo", section=str, make=lambda _ports: echo, installed_feature="echo")
+        attached = AttachedService(kind, None)
+        await attached.start("one")
+        await attached.reload("two")
+        await attached.stop()
+        assert not is_cancelling()
+
+    asyncio.run(main())
+    assert events == ["cancelled", "ended"]
+    assert [vars(record)["reason"] for record in caplog.records] == ["timed out after 0.02 s"]
