@@ -36,6 +36,9 @@ FORM_BYTES_MAX: Final = 4 << 20  # over the socket in the state: a value of 1 MB
 # Beyond: 408.
 HEADER_TIMEOUT_S: Final = 5.0  # from a request's first byte to the end of its header, however it trickles
 IDLE_TIMEOUT_S: Final = 30.0  # between requests, and for a peer that does not take its answer
+# A client that has disconnected looks the same as one that has only closed its sending side. After this time
+# without a response, its connection may be evicted for a new one.
+HALF_CLOSED_GRACE_S: Final = 5.0
 WRITE_HIGH_BYTES: Final = 256 * 1024  # above it no further request of this connection is answered
 _BODY_FIELDS: Final = frozenset({"content-length", "transfer-encoding"})
 
@@ -65,6 +68,7 @@ class HttpConnection(asyncio.Protocol):
         self._is_in_header = False
         self._is_paused = False
         self._heard_ns = time.monotonic_ns()  # when it was last accepted, or answered
+        self._eof_ns: int | None = None  # when the client closed its sending side
         self._body = RequestBody()  # over the control socket: more fields, as of a web form
         self._pending: Pending | None = None
         self._upload: Upload | None = None  # of the request whose body comes now
@@ -107,6 +111,8 @@ class HttpConnection(asyncio.Protocol):
         pending = self._pending
         if pending is not None and not pending.is_brief:
             return False  # who does not wait for the answer is gone
+        if self._eof_ns is None:
+            self._eof_ns = time.monotonic_ns()
         self._http.receive(b"")
         self._work()
         return self._pending is not None or self._is_held  # half open until it is answered
@@ -133,8 +139,7 @@ class HttpConnection(asyncio.Protocol):
             self._sender.end()
         if self._upload is not None:
             self._upload.abort()
-        if self._pending is not None:
-            self._pending.give_up()
+        self._cancel_pending()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -145,14 +150,25 @@ class HttpConnection(asyncio.Protocol):
 
     def report_phase(self) -> None:
         """Update the table before it chooses a connection to evict."""
-        self._table.update(self, Phase.IDLE if self.is_idle else Phase.ANSWERING, self._heard_ns)
+        can_evict = self.is_idle or self._is_abandoned()
+        self._table.update(self, Phase.IDLE if can_evict else Phase.ANSWERING, self._heard_ns)
 
     # Inside
 
+    def _is_abandoned(self) -> bool:
+        """Return whether a half-closed connection has waited for its route longer than the grace period."""
+        if self._eof_ns is None or self._pending is None or self._sender is not None:
+            return False
+        return time.monotonic_ns() - max(self._eof_ns, self._heard_ns) > HALF_CLOSED_GRACE_S * 1e9
+
+    def _cancel_pending(self) -> None:
+        """An eviction must not cancel a write or a command: its client may still be waiting."""
+        if self._pending is not None and not self._is_abandoned():
+            self._pending.give_up()
+
     def close(self) -> None:
         """Close after what is written has gone out; an answer that is not there yet is given up."""
-        if self._pending is not None:
-            self._pending.give_up()
+        self._cancel_pending()
         if self._transport is not None:
             self._transport.close()
 

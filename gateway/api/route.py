@@ -39,6 +39,13 @@ end on `/v1`.
 """
 
 
+def checked_answer(result: object) -> Answer:
+    """Return the result of a handler. Raises `TypeError` if it is not a response."""
+    if not isinstance(result, Answer):
+        raise TypeError(f"the route returned {type(result).__name__}, expected an Answer")
+    return result
+
+
 class Route(msgspec.Struct, frozen=True, kw_only=True):
     """One method of one path. `{name}` in the path is a variable; `{name*}` at its end takes the rest."""
 

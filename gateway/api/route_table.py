@@ -161,7 +161,7 @@ class RouteTable:
         self._unloaded.difference_update(owned)
         try:
             built = _checked(source)
-        except Exception as error:  # noqa: BLE001 - the other routes keep working; it is logged
+        except (Exception, SystemExit) as error:  # noqa: BLE001 - the other routes keep working; it is logged
             self._failed.update(owned)
             reason = f"{type(error).__name__}: {error}"
             self.faults.append(f"the routes of feature {source.feature} cannot be loaded: {reason}")

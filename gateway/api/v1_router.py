@@ -13,7 +13,7 @@ import msgspec
 from gateway.aio.cancellation import stray_cancellation_as_error
 from gateway.api.handlers import not_allowed, not_served
 from gateway.api.request import Answer, Listener, Refused, Request
-from gateway.api.route import Route, Upload
+from gateway.api.route import Route, Upload, checked_answer
 from gateway.api.route_table import RouteTable
 from gateway.core.errors import InvariantError
 from gateway.core.tasks import Launch
@@ -72,7 +72,7 @@ class V1Router:
                 return self._await_future(result, request, is_brief=not route.is_slow)
             pending = Pending(is_brief=not route.is_slow)
             self._launch("request", self._respond(cast("Awaitable[Answer]", result), request, pending))
-        except Exception as error:  # noqa: BLE001 - a failed request must not stop the gateway; it is logged
+        except (Exception, SystemExit) as error:  # noqa: BLE001 - it is logged and must not stop the gateway
             return self._error(error, request)
         return pending
 
@@ -81,7 +81,7 @@ class V1Router:
         try:
             route, request = self._find(request)
             return cast("Upload", route.handle(request))
-        except Exception as error:  # noqa: BLE001 - as in `answer`
+        except (Exception, SystemExit) as error:  # noqa: BLE001 - as in `answer`
             return self._error(error, request)
 
     def finish_upload(self, upload: Upload, request: Request) -> Pending:
@@ -116,13 +116,20 @@ class V1Router:
         self, future: asyncio.Future[Answer], request: Request, *, is_brief: bool
     ) -> Answer | Pending:
         if future.done():
-            return future.result()
+            return checked_answer(future.result())
         pending = Pending(is_brief=is_brief, give_up=future.cancel)
 
         def done(_: object) -> None:
-            if not future.cancelled():
-                error = future.exception()
-                pending.send(future.result() if error is None else self._error(error, request))
+            if future.cancelled():
+                return
+            if (error := future.exception()) is not None:
+                pending.send(self._error(error, request))
+                return
+            try:
+                response = checked_answer(future.result())
+            except TypeError as invalid:
+                response = self._error(invalid, request)
+            pending.send(response)
 
         future.add_done_callback(done)
         return pending
@@ -130,11 +137,11 @@ class V1Router:
     async def _respond(self, work: Awaitable[Answer], request: Request, pending: Pending) -> None:
         try:
             with stray_cancellation_as_error():
-                response = await work
+                response = checked_answer(await work)
         except asyncio.CancelledError:
             pending.send(Refused(503, "the gateway stopped during the request").v1_answer())
             raise
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             pending.send(self._error(error, request))
             if isinstance(error, InvariantError):
                 raise

@@ -12,7 +12,7 @@ import msgspec
 from gateway.aio.cancellation import stray_cancellation_as_error
 from gateway.aio.pacing import Pacer
 from gateway.api.request import APPLICATION, VALUES_MAX, Answer, Caller, Listener, Refused, Request
-from gateway.api.route import Fallback, Route
+from gateway.api.route import Fallback, Route, checked_answer
 from gateway.api.route_table import API, FeatureRoutes, RouteTable
 from gateway.core.errors import InvariantError
 from gateway.core.large_json import count_values
@@ -58,12 +58,12 @@ class Router:
             if route.takes_upload:
                 raise TypeError(f"{route} takes an upload, which only the control socket can pass on")
             with stray_cancellation_as_error():
-                return await cast("Awaitable[Answer]", result)
+                return checked_answer(await cast("Awaitable[Answer]", result))
         except Refused as refused:
             return refused.answer()
         except InvariantError:
             raise
-        except Exception:  # noqa: BLE001 - it is logged whole; the console goes on
+        except (Exception, SystemExit):  # noqa: BLE001 - it is logged whole; the console goes on
             where = {"method": request.method, "path": request.path}
             if feature := self.table.feature_of(API + request.path):
                 where["feature"] = feature
