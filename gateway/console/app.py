@@ -78,7 +78,7 @@ class ConsoleApp:
             WebSocketRoute("/api/v1/live", self._live),
             *CertificatePages(tls, self.gateway, self.visitors).routes(),
             Route("/api/v1/{path:path}", self._api, methods=["GET", "POST", "PUT", "PATCH", "DELETE"]),
-            *(Route(page.path, self._page(page)) for page in self._parts.pages),
+            *(Route(page.path, self._page(page)) for page in self._parts.routed),
             Route("/{path:path}", self._nothing),
         )
         refusals = dict.fromkeys(

@@ -20,6 +20,9 @@ from gateway.console.visitors import Visitor, peer_of
 _log = logging.getLogger("gateway.console")
 
 GLANCE_S: Final = 1.5  # how old an answer may be that several pages share
+# Limit (Console): Time for a feature to fill a panel, or to decide whether the System page lists its page.
+# Beyond: The page is shown without that part, and the error is logged.
+PART_TIMEOUT_S: Final = 20.0
 FAILED_PANEL: Final = "failed_panel.html"
 _FAILED: Final = "The feature {} failed."
 _PAGE_ERRORS: Final = frozenset({401, 429, 503})  # these concern the whole page, not one panel
@@ -52,16 +55,28 @@ class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     async def _fill(self, feature: str, panel: Panel) -> FilledPanel:
         try:
-            return FilledPanel(feature, panel.template, await panel.show(self))
-        except Exception as error:
-            if isinstance(error, GatewayGone) or (
-                isinstance(error, Refused) and error.problem.status in _PAGE_ERRORS
-            ):
+            async with asyncio.timeout(PART_TIMEOUT_S):
+                return FilledPanel(feature, panel.template, _checked_values(await panel.show(self)))
+        except (Exception, SystemExit, asyncio.CancelledError) as error:
+            if _ends_request(error):
                 raise
             _log.exception("cannot fill a panel", extra={"feature": feature})
             return FilledPanel(
                 feature, FAILED_PANEL, {"feature": feature, "headline": _FAILED.format(feature)}
             )
+
+    async def is_listed(self, page: Page) -> bool:
+        """Return whether the System page lists `page`. It does not if `is_shown` fails."""
+        if page.system is None or not self.visitor.may(page.role):
+            return False
+        try:
+            async with asyncio.timeout(PART_TIMEOUT_S):
+                return page.system.is_shown is None or await page.system.is_shown(self)
+        except (Exception, SystemExit, asyncio.CancelledError) as error:
+            if _ends_request(error):
+                raise
+            _log.exception("cannot decide whether to list a page", extra={"page": page.path})
+            return False
 
     async def ask(self, method: str, path: str, *, query: str = "", body: bytes = b"") -> Reply:
         """The gateway's answer to this visitor."""
@@ -133,6 +148,26 @@ class Panel(msgspec.Struct, frozen=True, kw_only=True):
     slot: Slot
     template: str
     show: Show
+
+
+def _checked_values(values: object) -> dict[str, Any]:
+    """Return the result of a panel's `show`. Raises `TypeError` if it would break the page."""
+    if not isinstance(values, dict):
+        raise TypeError(f"show returned {type(values).__name__}, expected a dict")
+    for key in ("headline", "advice"):
+        if not isinstance(values.get(key) or "", str):
+            raise TypeError(f"{key} must be a string")
+    return values
+
+
+def _ends_request(error: BaseException) -> bool:
+    """Return whether an error in one part of a page concerns the whole request."""
+    if isinstance(error, asyncio.CancelledError):
+        task = asyncio.current_task()
+        return task is not None and task.cancelling() > 0
+    return isinstance(error, GatewayGone) or (
+        isinstance(error, Refused) and error.problem.status in _PAGE_ERRORS
+    )
 
 
 def later_of(reply: Reply) -> tuple[tuple[str, str], ...]:

@@ -7,6 +7,7 @@ import pytest
 
 from gateway.console.page_list import all_parts
 from tests.console.console_in_memory import Gateway, ask, console
+from tests.declared_limits import reaches
 from tests.feature_packages import on_path, write_package
 
 FEATURE = "from gateway.core.feature import Feature\nFEATURE = Feature(contract=1, pages=('pages:PAGES',))"
@@ -90,5 +91,75 @@ def test_a_failing_panel_does_not_take_the_page_with_it(tmp_path, files, caplog)
     with installed(tmp_path, files):
         code, page = get(tmp_path, "/tags/oven/0")
     assert code == 200
-    assert "The feature note failed here." in page
+    assert "The feature note failed to show this panel." in page
     assert [record.feature for record in caplog.records if record.exc_info] == ["note"]
+
+
+def declaring(part, body="return {'text': 'x'}"):
+    """Return the files of a feature with one part, whose callback `show` has this body."""
+    source = f"""
+import asyncio
+from functools import partial
+from gateway.console.page import Page, Panel, SystemEntry
+
+async def show(request):
+    {body}
+
+page = partial(Page, path="/note", template="note.html", show=show, menu="Note")
+panel = partial(Panel, slot="tag-details", template="note_panel.html", show=show)
+PAGES = ({part},)
+"""
+    return {"pages.py": source}
+
+
+@pytest.mark.parametrize(
+    ("part", "reason"),
+    [
+        ("page(role='admin')", "role must be one of"),
+        ("page(path='note')", "path must start with a slash"),
+        ("page(path='/note/{id:integer}')", "path has a parameter of an unknown type"),
+        ("page(path='/note/{id}/{id}')", "Duplicated param name"),
+        ("page(order='50')", "order must be int, not str"),
+        ("page(system='Note')", "system must be SystemEntry, not str"),
+        ("panel(slot='tag')", "slot must be one of"),
+    ],
+)
+def test_a_mistyped_declaration_is_named_and_left_out(tmp_path, part, reason):
+    with installed(tmp_path, declaring(part)):
+        assert get(tmp_path, "/note")[0] == 404
+        code, page = get(tmp_path, "/system")
+    assert code == 200
+    assert "feature note has an invalid" in page
+    assert reason in page
+
+
+FAILURES = ["1 / 0", "raise asyncio.CancelledError", "raise SystemExit", "await asyncio.Event().wait()"]
+
+
+@reaches("gateway.console.page.PART_TIMEOUT_S")
+@pytest.mark.parametrize("body", [*FAILURES, "return None", "return {'text': 'x', 'headline': 1}"])
+def test_a_page_is_shown_without_a_panel_that_fails_or_hangs(tmp_path, monkeypatch, body):
+    monkeypatch.setattr("gateway.console.page.PART_TIMEOUT_S", 0.3)
+    with installed(tmp_path, declaring("panel()", body)):
+        code, page = get(tmp_path, "/tags/oven/0")
+    assert code == 200
+    assert "The feature note failed" in page
+
+
+@pytest.mark.parametrize("body", FAILURES)
+def test_the_system_page_omits_an_entry_whose_condition_fails(tmp_path, monkeypatch, caplog, body):
+    monkeypatch.setattr("gateway.console.page.PART_TIMEOUT_S", 0.3)
+    with installed(tmp_path, declaring("page(system=SystemEntry('Note', 'all notes', show))", body)):
+        code, page = get(tmp_path, "/system")
+    assert code == 200
+    assert "versions and licences" in page
+    assert "all notes" not in page
+    assert "/note" in [record.page for record in caplog.records if record.exc_info]
+
+
+def test_a_path_parameter_does_not_shadow_other_pages(tmp_path):
+    with installed(tmp_path, declaring("page(path='/{name}', order=-1)")):
+        assert "page x" in get(tmp_path, "/other")[1]
+        assert "<h1>System</h1>" in get(tmp_path, "/system")[1]
+        paths = [page.path for page in all_parts().routed]
+        assert paths.index("/alarms") < paths.index("/{name}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any, Final
 from urllib.parse import urlencode
 
@@ -13,13 +14,8 @@ LEVELS: Final = ("debug", "info", "warning", "error")
 
 async def show_system(asked: PageRequest, parts: Parts) -> dict[str, Any]:
     """Return the status, and the pages that this visitor finds below System."""
-    entries = [
-        (page.path, page.system)
-        for page in parts.pages
-        if page.system is not None
-        and asked.visitor.may(page.role)
-        and (page.system.is_shown is None or await page.system.is_shown(asked))
-    ]
+    listed = await asyncio.gather(*map(asked.is_listed, parts.pages))
+    entries = [(page.path, page.system) for page, shown in zip(parts.pages, listed, strict=True) if shown]
     return {"status": await asked.read("/status"), "entries": entries, "errors": parts.errors}
 
 
