@@ -62,7 +62,7 @@ def console_pages(programs: Programs, folder: Path) -> Figures:
         rows = pages[1].evaluate("document.querySelectorAll('main tbody tr:not(.device)').length")
         editor = _page(browser, many)
         editor.goto("configuration")
-        editor.wait_for_selector("#verdict:has-text('No faults')")
+        editor.wait_for_selector("#verdict:has-text('No errors')")
         editor_kb = editor.evaluate(LOADED) / 1000
         browser.close()
         trends = {span: _trend_bytes(many, span) / 1000 for span in SPANS}

@@ -82,10 +82,10 @@ def hand_over(members: Members) -> None:
             page.fill("[name=name]", "anna")
             page.fill("[name=password]", PASSWORD)
             page.click("button.main")
-            button = page.get_by_role("button", name="Hand the lead over").last
+            button = page.get_by_role("button", name="Transfer leadership").last
             chosen = int(button.get_attribute("data-lead") or 0)
             button.click()
-            page.wait_for_selector(f"text=Member {chosen} is asked to lead")
+            page.wait_for_selector(f"text=leadership transfer to member {chosen}")
             browser.close()
         until(lambda: members.leader() == chosen, f"member {chosen} leads")
     finally:

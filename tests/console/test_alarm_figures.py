@@ -57,13 +57,13 @@ async def page(folder: Path, path: str) -> str:
 def test_alarms_that_stand_for_over_a_day_are_marked(tmp_path: Path) -> None:
     text = run(page(tmp_path, "/alarms"))
     old, new = text.split("pump/old:high", 1)[1].split("pump/new:high", 1)[0], text.rpartition("pump/new")[2]
-    assert "for over a day" in text.split("pump/old:high")[0] + old
-    assert "for over a day" not in new
-    assert text.count("came first") == 1
+    assert "stale (over 24 h)" in text.split("pump/old:high")[0] + old
+    assert "stale (over 24 h)" not in new
+    assert text.count("first out") == 1
 
 
 def test_the_history_says_how_many_come_in_ten_minutes_and_how_many_stand(tmp_path: Path) -> None:
     text = run(page(tmp_path, "/alarms/history"))
-    assert "In the last ten minutes 2 " in text
-    assert "Most in ten minutes 4 " in text
-    assert "Active for over a day 1 " in text
+    assert "Last 10 minutes 2 " in text
+    assert "Peak per 10 minutes 4 " in text
+    assert "Stale (active over 24 h) 1 " in text

@@ -33,7 +33,7 @@ def test_an_alarm_comes_is_acknowledged_with_a_note_shelved_and_ends(
     page.add_init_script(COUNT_TONES)
     page.clock.install()
     page.reload()
-    page.wait_for_selector("text=No alarm needs anybody")
+    page.wait_for_selector("text=No active alarms")
     page.click("#sound:has-text('Sound is off')")  # browsers allow sound only after a click
 
     def tones_in_five_seconds() -> int:
@@ -66,9 +66,9 @@ def test_an_alarm_comes_is_acknowledged_with_a_note_shelved_and_ends(
     silenced.wait_for(timeout=limit_ms)
     assert "Valve V3 is <b>open</b>" in silenced.text_content()
 
-    silenced.get_by_role("button", name="End silence").click()
+    silenced.get_by_role("button", name="Unshelve").click()
     plant.setpoints[1, 100] = 20
-    page.wait_for_selector("text=No alarm needs anybody", timeout=limit_ms)
+    page.wait_for_selector("text=No active alarms", timeout=limit_ms)
 
     def rows() -> int:
         page.goto("alarms/history")

@@ -55,8 +55,8 @@ def test_from_the_first_secret_to_the_end(
     page = open_page("anna", "system", bypass_csp=True)
     page.context.add_init_script(path=SCRIPT)
     page.click("text=Applications")
-    page.wait_for_selector("text=There are no applications")
-    page.click("text=Add an application")
+    page.wait_for_selector("text=No applications")
+    page.click("text=Add application")
     add = page.locator("dialog[open]")
     add.locator("[name=id]").fill("mes")
     add.locator("[name=may]").fill("reed recipes/*")
@@ -80,7 +80,7 @@ def test_from_the_first_secret_to_the_end(
         assert "read,write recipes/*" in row.inner_text()
         assert "2100-12-31" in row.inner_text()
         assert "0 keys" in row.inner_text()
-        page.click("[aria-label='Change mes']")
+        page.click("[aria-label='Edit mes']")
         assert page.evaluate(FIND, None) == []
         change = page.locator("dialog[open]")
         assert change.locator("[name=may]").input_value() == "read,write recipes/*\ncommand press/sp"

@@ -77,7 +77,7 @@ def type_behind(page: Any, line: str, text: str) -> None:
 
 def apply(page: Any) -> None:
     page.click("#review")
-    page.click("dialog button:has-text('Apply on trial')")
+    page.click("dialog button:text-is('Apply')")
 
 
 def waiting_ms(seconds: float) -> float:
@@ -92,7 +92,7 @@ def test_a_fault_is_shown_in_its_line(open_page: Callable[..., Any], oven: Path)
     assert fault.text_content().startswith("devices/oven.yaml:5:5: found unknown key 'lnk'")
     assert page.locator(".cm-lintRange-error").text_content() == "lnk"
     page.click("#undo-file")
-    page.wait_for_selector("#verdict:has-text('No faults')", timeout=waiting_ms(15))
+    page.wait_for_selector("#verdict:has-text('No errors')", timeout=waiting_ms(15))
     for line, typed, offered, expected in (
         ("unit: 1", "\ndem", "demote", "demote: "),
         ("count:", "\nr3: {at: 'hr:3', scan: n", "normal", "scan: normal"),  # which another file names
@@ -120,9 +120,9 @@ def test_a_draft_survives_its_tab_its_session_and_a_change_by_hand(
     assert console.client("erik")("DELETE", "session").code == 204
     oven.write_text(by_hand := f"{OVEN}# by hand\n")
     again = open_oven(open_page("erik", "configuration"))
-    again.click("button:has-text('Compare the versions')")
-    again.wait_for_selector("dialog p:has-text('somebody on the machine changed this file too. Both')")
-    again.click("dialog button:has-text('Use this text')")
+    again.click("button:has-text('Compare versions')")
+    again.wait_for_selector("dialog p:has-text('machine changed this file too. The changes merge')")
+    again.click("dialog button:has-text('Use merged text')")
     again.wait_for_selector(".cm-line:has-text('# by hand')")
     assert again.locator(".cm-line", has_text="unit: 10").count() == 1
     assert "oven.yaml changed" in again.locator("#files [aria-current]").text_content()
@@ -138,10 +138,10 @@ def test_what_is_confirmed_stays_with_its_comments(
     page = open_oven(open_page("erik", "configuration"))
     type_behind(page, "count:", "\nr2: {at: 'hr:2', type: uint16}  # new")
     page.click("#review")
-    page.wait_for_selector("dialog li:has-text('1 tag more')", timeout=waiting_ms(15))
+    page.wait_for_selector("dialog li:has-text('1 tag added')", timeout=waiting_ms(15))
     assert page.locator("dialog ins", has_text="# new").count() == 1
-    page.click("dialog button:has-text('Apply on trial')")
-    page.click("button:text-is('Keep')", timeout=waiting_ms(15))
+    page.click("dialog button:text-is('Apply')")
+    page.click("button:text-is('Confirm')", timeout=waiting_ms(15))
     page.wait_for_selector("#revisions td:has-text('erik')", timeout=waiting_ms(15))
     assert oven.read_text() == OVEN + "      r2: {at: 'hr:2', type: uint16}  # new\n"
     tags = open_page("vera", "tags")
@@ -157,7 +157,7 @@ def test_the_editor_says_where_nothing_can_be_written(open_page: Callable[..., A
         "**/api/v1/config", lambda route: route.fulfill(json={**route.fetch().json(), "read_only": why})
     )
     page.goto("configuration")
-    page.wait_for_selector(f"#notices:has-text('Nothing can be applied here: {why}')")
+    page.wait_for_selector(f"#notices:has-text('The configuration is read-only: {why}')")
 
 
 def test_only_a_new_connection_confirms(console: Console, oven: Path) -> None:
@@ -200,29 +200,31 @@ def test_of_two_who_edit_at_once_the_second_takes_over_what_fits_and_chooses_the
     type_behind(first, "uint32", "  # of Anna")
     type_behind(first, "devices:", "  # all of them")
     apply(first)
-    first.click("button:text-is('Keep')", timeout=waiting_ms(15))
+    first.click("button:text-is('Confirm')", timeout=waiting_ms(15))
     until(lambda: "# of Anna" in oven.read_text(), "her version")
     first.wait_for_selector("#revisions td:has-text('anna')", timeout=waiting_ms(15))
 
     apply(second)  # 409
-    second.click("button:has-text('Compare the versions')", timeout=waiting_ms(15))
+    second.click("button:has-text('Compare versions')", timeout=waiting_ms(15))
     second.wait_for_selector(
-        "dialog p:has-text('anna changed this file too. One difference needs your choice')"
+        "dialog p:has-text('anna changed this file too. One conflict needs your choice')"
     )
     assert [one.inner_text()[:8] for one in second.locator("dialog legend").all()] == [
         "1. Only ",
         "2. Only ",
-        "3. Both ",
+        "3. Confl",
     ]
-    use = second.locator("dialog button:has-text('Use this text')")
+    use = second.locator("dialog button:has-text('Use merged text')")
     assert use.is_disabled()
     second.click("dialog .conflict label:has-text('Theirs')")
     use.click()
     apply(second)
-    second.click("button:text-is('Keep')", timeout=waiting_ms(15))
+    second.click("button:text-is('Confirm')", timeout=waiting_ms(15))
     expected = OVEN.replace("devices:", "devices:  # all of them").replace("unit: 1", "unit: 1  # the first")
     until(lambda: oven.read_text() == expected.replace("uint32}", "uint32}  # of Anna"), "both versions")
-    second.wait_for_selector("#notices:not(:has-text('on trial'))", state="attached", timeout=waiting_ms(15))
+    second.wait_for_selector(
+        "#notices:not(:has-text('pending confirmation'))", state="attached", timeout=waiting_ms(15)
+    )
 
 
 @pytest.mark.long
@@ -234,7 +236,7 @@ def test_without_a_connection_the_one_of_before_comes_back(
     page.click("#review")
     option = page.wait_for_selector("dialog [name=within] option", state="attached", timeout=waiting_ms(15))
     option.evaluate("option => { option.value = '5'; }")
-    page.click("dialog button:has-text('Apply on trial')")
+    page.click("dialog button:text-is('Apply')")
     until(lambda: "unit: 10" in oven.read_text(), "the new one")
     console.kill()
     until(lambda: oven.read_text() == OVEN, "the one of before")
@@ -248,7 +250,7 @@ def test_a_gateway_that_is_killed_starts_with_the_one_of_before(
     page = open_oven(open_page("erik", "configuration"))
     type_behind(page, "unit: 1", "0")
     apply(page)
-    page.wait_for_selector("text=is on trial", timeout=waiting_ms(15))
+    page.wait_for_selector("text=is pending confirmation", timeout=waiting_ms(15))
     console.gateway.kill()
     assert "unit: 10" in oven.read_text()
     console.gateway.start()
@@ -271,10 +273,10 @@ def test_devices_are_found_on_a_link_and_come_into_the_editor(
     page.click("#discovery summary")
     page.fill("#discovery [name=range]", "hr:0-7")
     page.click("#discovery .main")
-    page.click("#discovery a:has-text('Open in the editor')", timeout=waiting_ms(30))
+    page.click("#discovery a:has-text('Open in editor')", timeout=waiting_ms(30))
     page.wait_for_selector(".cm-line:has-text('unit: 2')", timeout=waiting_ms(15))
     page.wait_for_selector("#notices :text('unit-1 is oven')")
-    page.wait_for_selector("#verdict:has-text('No faults')", timeout=waiting_ms(15))
+    page.wait_for_selector("#verdict:has-text('No errors')", timeout=waiting_ms(15))
     page.wait_for_selector("#files [aria-current]:has-text('devices/plc.yaml')")
     assert list(oven.parent.iterdir()) == [oven]  # nothing is taken over by itself
     with page.expect_response("**/config/draft"):
@@ -363,4 +365,4 @@ def test_pasted_registers_and_documents_are_translated(open_page: Callable[..., 
     page.click("#registers .main")
     page.wait_for_selector("#result tr:has-text('voltage-l1'):has-text('230.2')", timeout=waiting_ms(15))
     page.click("[data-map=eastron-sdm630] button")
-    page.wait_for_selector("[data-map=eastron-sdm630]:has-text('all 4 hold')", timeout=waiting_ms(15))
+    page.wait_for_selector("[data-map=eastron-sdm630]:has-text('all 4 passed')", timeout=waiting_ms(15))

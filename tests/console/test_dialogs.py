@@ -52,7 +52,7 @@ def test_a_secret_is_set_and_nobody_reads_it(open_page: Callable[..., Any], cons
         until(lambda: erik("GET", "config/change").json is None, "the end of the trial")
 
     page = open_page("erik", "configuration")
-    page.click("#secrets button:has-text('Set a secret')", timeout=WITHIN_MS)
+    page.click("#secrets button:has-text('Add secret')", timeout=WITHIN_MS)
     page.fill("dialog [name=name]", "broker")
     page.fill("dialog [name=value]", "hidden words")
     page.click("dialog button.main")

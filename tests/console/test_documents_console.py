@@ -176,7 +176,7 @@ def test_people_find_and_read_a_document_and_nothing_of_it_stays(
     page.select_option("[name=source]", "fhir")
     page.wait_for_function("() => document.querySelectorAll('#found tbody tr').length === 1", **wait)
     page.click("#found a")
-    page.locator("#inside", has_text="a right of its own").wait_for(**wait)
+    page.locator("#inside", has_text="a separate permission").wait_for(**wait)
     assert page.locator("#look").count() == 0
 
     UserStore(console.gateway.state).let_read_documents("otto", is_allowed=True)
@@ -208,12 +208,12 @@ def test_engineers_give_up_on_the_page_what_was_set_aside(
 ) -> None:
     otto = ApiClient(console, "otto")
     assert otto("PUT", "documents/queues/away", {"do": "aside"}).json["documents"] == 1
-    assert open_page("otto", "documents").locator("text=Give up").count() == 0
+    assert open_page("otto", "documents").locator("text=Discard").count() == 0
     page = open_page("erik", "documents")
     row = page.locator("#queues tr.bad", has_text="cannot deliver")  # a fault, also with documents set aside
-    row.locator("text=Give up 1").click()
-    page.locator("dialog[open]", has_text="1 set aside").locator("button.main").click()
-    page.wait_for_selector("text=Give up 1", state="detached", timeout=patience(10) * 1000)
+    row.locator("text=Discard 1").click()
+    page.locator("dialog[open]", has_text="1 dead-lettered").locator("button.main").click()
+    page.wait_for_selector("text=Discard 1", state="detached", timeout=patience(10) * 1000)
     away = next(one for one in otto("GET", "documents/queues").json["destinations"] if one["name"] == "away")
     assert away["refused"] == 0
 

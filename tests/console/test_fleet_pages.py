@@ -40,23 +40,23 @@ def test_a_stopped_rollout_goes_on_and_returns(open_page, console, fleet):
     page.context.add_init_script(path=SCRIPT)
     page.goto("system/fleet")
     maps = page.locator("[aria-label='Roll-out 1']")
-    assert "21 of 300 run it" in maps.inner_text()
+    assert "21 of 300 updated" in maps.inner_text()
     assert "pump-023 failed (2 failures, 1 allowed): <img src=x" in maps.inner_text()
     assert page.evaluate("document.documentElement.scrollWidth") == 390
     page.fill("[name=find]", "pump-02")
     page.check("[name=attention]")
-    page.click("button:text('Show')")
+    page.click("button:text('Search')")
     page.wait_for_url("**attention=on*")
     assert page.locator("#gateways tbody tr").count() == 2
     assert page.evaluate(FIND, None) == []
 
-    maps.get_by_text("Go on").click()
+    maps.get_by_text("Resume").click()
     page.check("dialog[open] [name=retry]")
     page.fill("dialog[open] [name=why]", "the meters were unplugged")
     page.click("dialog[open] button.main")
     maps.get_by_text("Running").wait_for()
     assert fleet.rollout(1).failed == 0
-    maps.get_by_text("Return", exact=True).click()
+    maps.get_by_text("Roll back", exact=True).click()
     page.click("dialog[open] button.main")
     maps.get_by_text("Returning").wait_for()
     page.click("a:text('Audit')")

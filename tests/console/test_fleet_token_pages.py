@@ -40,7 +40,7 @@ def test_an_administrator_creates_and_revokes_a_token(open_page, console, server
     page.context.add_init_script(path=SCRIPT)
     page.goto("system/fleet")
     page.click("a:text('Enrolment tokens')")
-    page.click("button:text('Create a token')")
+    page.click("button:text('Create token')")
     for name, value in {"group": "plants", "uses": "5", "url": server.url, "note": "<img src=x>"}.items():
         page.fill(f"dialog[open] [name={name}]", value)
     page.click("dialog[open] form button.main")

@@ -43,7 +43,7 @@ def test_a_frozen_console_looks_dead_within_four_seconds_and_catches_up(
     console.process.send_signal(signal.SIGSTOP)
     try:
         page.wait_for_selector("body.not-live", timeout=4000 + patience(1) * 1000)
-        assert "Nothing has come" in page.locator("#not-live").text_content()
+        assert "No data from the console" in page.locator("#not-live").text_content()
     finally:
         console.process.send_signal(signal.SIGCONT)
     page.wait_for_selector("body:not(.not-live)", timeout=patience(10) * 1000)

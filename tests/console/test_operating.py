@@ -54,7 +54,7 @@ def test_what_the_device_refuses_is_said_in_the_dialog(open_page: Callable[..., 
         page.click("[data-opens=write]")
         page.click("#write label:has-text('on')")
         page.click("#write button.main")
-        page.wait_for_selector("#write li.bad:has-text('Refused')", timeout=WITHIN_MS)
+        page.wait_for_selector("#write li.bad:has-text('Rejected')", timeout=WITHIN_MS)
     finally:
         plant.refuses_writes = False
 

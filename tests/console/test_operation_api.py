@@ -188,9 +188,9 @@ def test_the_first_page_has_the_state_of_the_computer_and_another_what_runs_ther
         return {re.sub("<.*?>", "", name): re.sub("<.*?>", "", text) for name, text in found}
 
     now = figures("")
-    for name, form in (("Processor", r"\d+ %"), ("Memory", r"\d+ % of .*B"), ("Disk", r"\d+ % .* free"),
-                       ("Clock", ".*synchronised"), ("Waiting for uplinks", r"\d+.*"),
-                       ("Alarms active", r"\d+")):  # fmt: skip
+    for name, form in (("CPU", r"\d+ %"), ("Memory", r"\d+ % of .*B"), ("Disk", r"\d+ % .* free"),
+                       ("Clock", ".*synchronised"), ("Uplink backlog", r"\d+.*"),
+                       ("Active alarms", r"\d+")):  # fmt: skip
         assert re.fullmatch(form, now[name]), now
     about = console.client("vera")("GET", "about").json
     assert figures("system/about")["Edge gateway"] == about["version"]

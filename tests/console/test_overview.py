@@ -93,7 +93,7 @@ def test_each_finding_has_its_reason_pending_work_and_last_progress(tmp_path: Pa
     ]
     text = page_text(tmp_path, components=components)
     assert text.startswith("Down: recipient shift. Degraded: destination lab.")
-    assert "recipient shift down connection refused nothing none destination lab" in text
+    assert "recipient shift down connection refused none none destination lab" in text
     assert "destination lab degraded no progress 1,200 documents 5 min ago" in text
 
 
@@ -102,7 +102,7 @@ def test_an_urgent_trip_is_named_after_its_cause_has_ended(tmp_path: Path) -> No
     counts = {"active": 0, "unacknowledged": 1, "urgent": 1}
     text = page_text(tmp_path, alarms=alarms, services={"alarms": counts})
     assert text.startswith(
-        "1 urgent alarm needs attention. Urgent: Pump tripped pump/trip:state: cleared, not ack"
+        "1 urgent alarm needs attention. Urgent: Pump tripped pump/trip:state: cleared, unack"
     )
     assert "fan/trip" not in text
 

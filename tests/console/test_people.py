@@ -123,7 +123,7 @@ def test_an_administrator_adds_people_and_a_display_that_only_looks(
 ) -> None:
     page = open_page("anna", "users")
     name = "<b>مشغل</b>"
-    page.click("text=Add a user")
+    page.click("text=Add user")
     page.fill("#add-user [name=name]", name)
     page.select_option("#add-user [name=role]", "operator")
     page.fill("#add-user [name=password]", PASSWORD)
@@ -131,7 +131,7 @@ def test_an_administrator_adds_people_and_a_display_that_only_looks(
     page.wait_for_selector("th:has-text('<b>مشغل</b>')")
     assert users.role_by_password(name, PASSWORD) is Role.OPERATOR
 
-    page.click("text=Add a token")
+    page.click("text=Add token")
     page.fill("#add-token [name=name]", "hall")
     page.check("#add-token [name=opens_pages]")
     page.click("#add-token button.main")
@@ -148,7 +148,7 @@ def test_an_administrator_adds_people_and_a_display_that_only_looks(
     page.click(".result [data-closes]")
     page.click("[aria-label='Remove the token hall']")
     page.click("#remove-token button.main")
-    page.wait_for_selector("text=There are no tokens")
+    page.wait_for_selector("text=No tokens")
     assert ask(console.url, "GET", "api/v1/status", token=token).code == 401
 
 
@@ -218,7 +218,7 @@ def test_sessions_and_tokens_survive_a_restart_and_one_without_input_is_locked(
     tokens = ask(console.url, "GET", "api/v1/tokens", token=secret).json
     assert [(one["name"], one["used_from"]) for one in tokens] == [("report", "127.0.0.1")]
     assert ask(console.url, "GET", "api/v1/status", token=token).code == 200
-    dialog = page.locator("dialog.locked", has_text="This page is locked")
+    dialog = page.locator("dialog.locked", has_text="This session is locked")
     dialog.locator("[name=password]").fill(PASSWORD, timeout=patience(15) * 1000)
     dialog.locator("button").click()
     dialog.wait_for(state="detached", timeout=patience(15) * 1000)

@@ -47,7 +47,7 @@ def test_engineers_see_what_passes_on_a_link_and_how_long_answers_take(open_page
     sent.first.wait_for(timeout=WITHIN_MS)  # others ask for coils
     page.locator("#frames tr", has_text="←").first.wait_for(timeout=WITHIN_MS)
     page.wait_for_selector(
-        "#latency:text-matches('takes [0-9.]+ ms; the slowest of the last [0-9]+')", timeout=WITHIN_MS
+        "#latency:text-matches('time: [0-9.]+ ms; the slowest of the last [0-9]+')", timeout=WITHIN_MS
     )
     page.wait_for_function(
         "([cell, before]) => !cell.isConnected || cell.textContent !== before",
@@ -73,16 +73,16 @@ def test_a_silent_device_is_bad_on_every_page_until_it_is_read_again(
         page.wait_for_selector("#legend tr.bad .quality:has-text('comm-lost')", timeout=WITHIN_MS)
         page.goto(console.url)
         page.wait_for_selector(
-            "tr.bad:has-text('plc'), tr.uncertain:has-text('oven does not answer')", timeout=WITHIN_MS
+            "tr.bad:has-text('plc'), tr.uncertain:has-text('oven not responding')", timeout=WITHIN_MS
         )
         page.goto(f"{console.url}/links/plc")
-        page.wait_for_selector("tr.bad:has-text('does not answer')", timeout=WITHIN_MS)
+        page.wait_for_selector("tr.bad:has-text('not responding')", timeout=WITHIN_MS)
         page.click("button.read")
         page.wait_for_selector("#read.bad:has-text('oven: ')", timeout=WITHIN_MS)
     finally:
         plant.is_silent = False
     page.click("button.read:enabled")  # else it would be asked only after a pause
-    page.wait_for_selector("#read:has-text('oven answered within')", timeout=WITHIN_MS)
+    page.wait_for_selector("#read:has-text('oven responded in')", timeout=WITHIN_MS)
     tags.wait_for_selector("tr.good[data-name='oven/sp']", timeout=WITHIN_MS)
     line = "[data-name='oven/count'] .line path"  # of the last minutes
     tags.wait_for_selector(line, state="attached", timeout=WITHIN_MS)

@@ -50,9 +50,9 @@ def test_a_pending_restart_leads_to_the_button(open_page: Callable[..., Any], co
 
 def test_apply_announces_the_restart(open_page: Callable[..., Any], console: Console) -> None:
     page = edit(open_page, console, lambda config: config.update(journal={"history": {}}))
-    page.wait_for_selector("dialog :text('The gateway restarts to try the changes to journal')")
+    page.wait_for_selector("dialog :text('The gateway restarts to apply the changes to journal')")
     page.click("dialog button:text-is('Apply and restart')")
-    page.click("button:text-is('Keep')")
+    page.click("button:text-is('Confirm')")
     page.wait_for_selector("#revisions td:has-text('erik')")
 
 
@@ -61,8 +61,8 @@ def test_a_loss_can_be_kept_anyway(open_page: Callable[..., Any], console: Conso
     page = edit(
         open_page, console, lambda config: config["links"]["plc"].update(host=f"127.0.0.1:{free_port()}")
     )
-    page.click("dialog button:text-is('Apply on trial')")
+    page.click("dialog button:text-is('Apply')")
     page.wait_for_selector("#notices:has-text('link plc is down')")
-    page.click("button:text-is('Keep anyway')")
-    page.wait_for_selector("#notices:not(:has-text('on trial'))", state="attached")
+    page.click("button:text-is('Confirm anyway')")
+    page.wait_for_selector("#notices:not(:has-text('pending confirmation'))", state="attached")
     assert console.client("erik")("GET", "config").json["reverted"] is None

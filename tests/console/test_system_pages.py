@@ -59,7 +59,7 @@ def test_a_backup_is_loaded_looked_into_and_restored_from_the_browser(
     page.locator("#result.bad", has_text="passphrase").wait_for(timeout=patience(20) * 1000)
     page.fill("#restore [name=passphrase]", "a long secret")
     page.click("#restore button")
-    page.locator("#contents", has_text="a backup of gw1").wait_for(timeout=patience(20) * 1000)
+    page.locator("#contents", has_text="Backup of gw1").wait_for(timeout=patience(20) * 1000)
     page.fill("#confirm [name=gateway]", "gw1")
     page.click("#confirm button")
     until(lambda: "a backup is restored" in console.gateway.log, "a restored gateway")
@@ -118,10 +118,10 @@ def test_the_lead_of_a_cluster_is_handed_over_by_a_button(
     page.route("**/system/cluster", lambda route: route.fulfill(body=html, content_type="text/html"))
     page.route("**/api/v1/cluster", take)
     page.goto("system/cluster")
-    buttons = page.get_by_role("button", name="Hand the lead over")
+    buttons = page.get_by_role("button", name="Transfer leadership")
     assert buttons.count() == 1  # to nobody who is not there, or cannot lead
     buttons.click()
-    page.wait_for_selector("text=Member 2 is asked to lead")
+    page.wait_for_selector("text=leadership transfer to member 2")
     assert wishes == [{"do": "transfer", "member": 2}]
 
 

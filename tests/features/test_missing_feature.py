@@ -74,7 +74,7 @@ def test_the_gateway_runs_without_a_feature(name, plant, tmp_path):
         ]
         for path in (*(path for path in own_pages if "{" not in path), "/tags/oven/sp"):
             page = administrator.page(path)
-            assert (page.code, b"failed here" in page.body) == (200, False), path
+            assert (page.code, b"failed to show" in page.body) == (200, False), path
     finally:
         console.kill()
         gateway.kill()

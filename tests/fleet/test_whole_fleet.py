@@ -121,7 +121,7 @@ def test_a_good_map_reaches_all_a_bad_one_only_the_first(tmp_path, make_gateway,
             if name == "pump-1":
                 rig.run("admit", code, "--group=plants", at=keeper)
             else:
-                page.click("text=Admit a gateway")
+                page.click("text=Admit gateway")
                 page.fill("[name=code]", code.lower().replace("-", " "))
                 page.fill("[name=group]", "plants")
                 page.click("dialog[open] button.main")
@@ -147,7 +147,7 @@ def test_a_good_map_reaches_all_a_bad_one_only_the_first(tmp_path, make_gateway,
         assert rollout(2, "finished")["kept"] == 2
         assert values() == [(14, "good")] * 2
         page.reload()
-        page.click("[aria-label='Return: maps meters 1.4']")
+        page.click("[aria-label='Roll back: maps meters 1.4']")
         page.click("dialog[open] button.main")
         assert rollout(2, "returned")["returned"] == 2
         until(lambda: values() == [(13, "good")] * 2, "the map of before is used")
