@@ -22,7 +22,10 @@ _TCP_BYTES_RECEIVED: Final = struct.Struct("128xQ")  # tcpi_bytes_received of `s
 
 
 class Peer(msgspec.Struct, frozen=True):
-    """The other end. With TLS, `certificate` is its verified DER certificate and `names` its DNS names."""
+    """The remote end of a connection.
+
+    With TLS, `certificate` is its verified DER certificate and `names` its DNS names.
+    """
 
     host: str
     port: int
@@ -41,7 +44,7 @@ class ConnectionPolicy(Protocol):
         ...
 
     def release(self, connection: Connection) -> None:
-        """Free the place of a connection that is being closed."""
+        """Free the slot of a connection that is being closed."""
         ...
 
     def is_log_due(self, host: str, topic: Hashable) -> bool:
@@ -63,8 +66,8 @@ class Connection:
         self.traffic: Final = Traffic()
         self.heard_ns = now_ns  # monotonic time of the last read
         self.is_valid = False
-        self.handshake: socket.socket | None = None  # until a pump takes over
-        self.reported_bytes = 0  # of `traffic.bytes_received`, to the connection table
+        self.handshake: socket.socket | None = None  # the raw socket, until a pump is attached
+        self.reported_bytes = 0  # how much of `traffic.bytes_received` was reported to the connection table
         self._policy: Final = policy
         self._pump: Pump | None = None
         self._phase: Callable[[], Phase] | None = None
@@ -123,17 +126,19 @@ class Connection:
             self._pump.flush()
 
     def pause_reading(self) -> None:
-        """See `Pump.pause_reading`."""
+        """Stop reading from the socket; see `Pump.pause_reading`."""
         if self._pump is not None:
             self._pump.pause_reading()
 
     def resume_reading(self) -> None:
-        """See `Pump.resume_reading`."""
+        """Resume reading from the socket; see `Pump.resume_reading`."""
         if self._pump is not None:
             self._pump.resume_reading()
 
     def drop(self, reason: str) -> None:
-        """Close the connection at once. If its successor calls this, no other one is evicted for it."""
+        """Close the connection immediately and free its slot, so that a replacement connection evicts no
+        other.
+        """
         if self._policy is not None:
             self._policy.release(self)
         if self._pump is not None:
@@ -163,10 +168,13 @@ class _WatchedPump(Pump):
             connection.check_valid()
 
 
-def _has_received(far: socket.socket) -> bool:
-    """Ask the kernel: during a TLS handshake the transport does not report what it reads."""
+def _has_received(sock: socket.socket) -> bool:
+    """Return whether the kernel has received any bytes.
+
+    During a TLS handshake the transport does not report reads.
+    """
     try:
-        info = far.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_BYTES_RECEIVED.size)
+        info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_BYTES_RECEIVED.size)
         return bool(_TCP_BYTES_RECEIVED.unpack(info)[0])
     except (OSError, struct.error):  # closed meanwhile, or a kernel without this counter
         return False

@@ -15,7 +15,7 @@ class Backoff(PlainBackoff):
 
     def __init__(self, *, first_s: float, limit_s: float, rng: random.Random | None = None) -> None:
         super().__init__(first_s=first_s, limit_s=limit_s)
-        self._rng: Final = rng or random.Random()  # noqa: S311 - spreads reconnects, guards nothing
+        self._rng: Final = rng or random.Random()  # noqa: S311 - used only for jitter, not for security
 
     def wait_s(self) -> float:
         """Return the delay before the next attempt."""

@@ -1,4 +1,4 @@
-"""Two corrections of asyncio that newer Pythons have, for our code, for libraries and for others' drivers."""
+"""Backports of two asyncio fixes from newer Python versions, applied to the whole process."""
 
 from __future__ import annotations
 
@@ -12,18 +12,20 @@ T = TypeVar("T")
 
 
 async def wait_for(fut: Awaitable[T], timeout: float | None) -> T:  # noqa: ASYNC109 - asyncio's names
-    """As from 3.12 on. That of 3.11 drops a cancellation that comes together with the result.
+    """Backport of `asyncio.wait_for` from Python 3.12.
 
-    A task that waits in python-snap7 or nats-py would then go on after it was stopped.
+    The 3.11 version loses a cancellation that coincides with the result, so a task waiting in python-snap7 or
+    nats-py would keep running after it was stopped.
     """
     async with asyncio.timeout(timeout):
         return await fut
 
 
 class TaskGroup(asyncio.TaskGroup):
-    """As from 3.13 on. Before, a child that failed while the group waited left its parent as cancelled.
+    """Backport of the `TaskGroup` fix in Python 3.13.
 
-    That parent would count as stopped and not be started again, and its next time limit would end it.
+    In earlier versions, a child that failed while the group was waiting left the parent task marked as
+    cancelled. The parent would then count as stopped and not be restarted, and its next timeout would end it.
     """
 
     _parent_cancel_requested: bool
@@ -31,7 +33,7 @@ class TaskGroup(asyncio.TaskGroup):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Take back the cancellation that the group itself asks for meanwhile."""
+        """Exit the group, and undo any cancellation of the parent that the group requests while exiting."""
         was_requested = self._parent_cancel_requested
         try:
             await super().__aexit__(kind, error, trace)
@@ -41,7 +43,7 @@ class TaskGroup(asyncio.TaskGroup):
 
 
 def correct_asyncio() -> None:
-    """For this whole process."""
+    """Patch the backports into `asyncio` for the whole process, if this Python version needs them."""
     if sys.version_info < (3, 12):
         vars(asyncio)["wait_for"] = wait_for
     if sys.version_info < (3, 13):

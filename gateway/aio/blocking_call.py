@@ -1,4 +1,4 @@
-"""A call that may never return, beside the loop: on a thread of its own, which no stop waits for."""
+"""Runs a call that may never return in a dedicated daemon thread, which does not delay shutdown."""
 
 from __future__ import annotations
 
@@ -12,14 +12,18 @@ _Outcome: TypeAlias = tuple[T | None, OSError | None]
 
 
 class BlockingCall(Generic[T]):
-    """The same call, once at a time: name servers and device drivers that hang hold up nobody else.
+    """A blocking call with at most one invocation in progress, so that a hung DNS lookup or device blocks
+    nothing else.
 
-    The loop's own threads are few and shared: five calls that hang would hold up every other, and the end of
-    the process.
+    The loop's executor has few threads: five hung calls would block all other calls and the exit of the
+    process.
     """
 
     def __init__(self, name: str, work: Callable[[], T]) -> None:
-        """`work` raises `OSError` for what may go wrong; anything else is a fault of ours and shows."""
+        """Wrap `work`, which raises `OSError` for expected failures.
+
+        Any other exception is a bug and propagates.
+        """
         self._name: Final = name
         self._work: Final = work
         self._answer: asyncio.Future[_Outcome[T]] | None = None
@@ -30,13 +34,14 @@ class BlockingCall(Generic[T]):
         return self._answer is not None and not self._answer.done()
 
     async def result(self) -> T:
-        """What the call returns. Raises its `OSError`.
+        """Return the call's result, or raise its `OSError`.
 
-        A cancelled wait leaves the call under way: the next one gets its result, and makes no second call.
+        Cancelling the wait leaves the call running. The next wait gets that result instead of starting a
+        second call.
         """
-        answer = self._answer or self._call()
+        future = self._answer or self._call()
         try:
-            value, error = await asyncio.shield(answer)
+            value, error = await asyncio.shield(future)
         except asyncio.CancelledError:
             raise
         except BaseException:
@@ -45,12 +50,12 @@ class BlockingCall(Generic[T]):
         self._answer = None
         if error is not None:
             raise error
-        return value  # type: ignore[return-value]  # with no error it is what the call returned
+        return value  # type: ignore[return-value]  # without an error, `value` is the call's result
 
     def forget(self, discard: Callable[[T], None]) -> None:
-        """Nobody wants the result any more: `discard` gets it, whenever it comes."""
-        answer, self._answer = self._answer, None
-        if answer is None:
+        """Abandon the call in progress. If it later succeeds, its result is passed to `discard`."""
+        future, self._answer = self._answer, None
+        if future is None:
             return
 
         def dispose(done: asyncio.Future[_Outcome[T]]) -> None:
@@ -58,31 +63,31 @@ class BlockingCall(Generic[T]):
                 return
             value, error = done.result()
             if error is None:
-                discard(value)  # type: ignore[arg-type]  # as above
+                discard(value)  # type: ignore[arg-type]  # without an error, `value` is the call's result
 
-        answer.add_done_callback(dispose)
+        future.add_done_callback(dispose)
 
     def _call(self) -> asyncio.Future[_Outcome[T]]:
         loop = asyncio.get_running_loop()
-        answer: asyncio.Future[_Outcome[T]] = loop.create_future()
-        self._answer = answer
+        future: asyncio.Future[_Outcome[T]] = loop.create_future()
+        self._answer = future
 
         def execute() -> None:
             try:
                 outcome: _Outcome[T] = (self._work(), None)
             except OSError as error:
                 outcome = (None, error)
-            except Exception as fault:  # noqa: BLE001 - raised where the result is awaited
-                _tell(loop, answer.set_exception, fault)
+            except Exception as exception:  # noqa: BLE001 - raised where the result is awaited
+                _tell(loop, future.set_exception, exception)
                 return
-            _tell(loop, answer.set_result, outcome)
+            _tell(loop, future.set_result, outcome)
 
         threading.Thread(target=execute, name=self._name, daemon=True).start()
-        return answer
+        return future
 
 
-def _tell(loop: asyncio.AbstractEventLoop, tell: Callable[[T], None], what: T) -> None:
+def _tell(loop: asyncio.AbstractEventLoop, callback: Callable[[T], None], argument: T) -> None:
     try:
-        loop.call_soon_threadsafe(tell, what)
+        loop.call_soon_threadsafe(callback, argument)
     except RuntimeError:
-        pass  # the loop is closed: nobody waits any more
+        pass  # the loop is closed, so nothing awaits the result

@@ -1,4 +1,4 @@
-"""How much of its time the event loop's thread needs."""
+"""Measures the CPU demand of the event loop's thread."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ _SCHEDULING: Final = "/proc/thread-self/schedstat"  # proc(5): ns on a processor
 
 
 def busy_ns() -> int:
-    """How long the calling thread has worked or waited for a processor so far.
+    """Return the total time that the calling thread has spent running or waiting for a CPU.
 
-    Without the waiting a thread on a machine that is too busy would seem to have time. Only Linux tells it.
+    Without the waiting time, a thread on an overloaded machine would appear idle. Only Linux reports it.
     """
     try:
         file = os.open(_SCHEDULING, os.O_RDONLY)

@@ -13,19 +13,22 @@ _SYNC_CHECK_NS: Final = 1_000_000_000
 
 
 class SystemClock:
-    """Wall and monotonic time of this machine; whether the kernel says the wall clock is disciplined."""
+    """The system's wall clock and monotonic clock, with the kernel's synchronisation status."""
 
     def __init__(self) -> None:
         self._adjtimex = getattr(ctypes.CDLL(None, use_errno=True), "adjtimex", None)
         self._synchronised = False
         self._checked_ns = -_SYNC_CHECK_NS
 
-    # The functions themselves: called several times for each block, a frame around them would show.
+    # Bound directly: they are called several times per block, so a wrapper's overhead would be measurable.
     wall_ns = staticmethod(time.time_ns)
     monotonic_ns = staticmethod(time.monotonic_ns)  # CLOCK_MONOTONIC
 
     def is_synchronised(self) -> bool:
-        """adjtimex(2) without STA_UNSYNC; asked at most once a second. False where it does not say."""
+        """Return whether adjtimex(2) reports a synchronised clock, or False if it is unavailable.
+
+        Cached for a second.
+        """
         now = time.monotonic_ns()
         if now - self._checked_ns >= _SYNC_CHECK_NS:
             self._checked_ns = now

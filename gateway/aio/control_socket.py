@@ -1,6 +1,6 @@
-"""The socket in the state directory, for people who may change things: who can open it is who owns the state.
+"""The Unix control socket in the state directory. By default only the directory's owner can connect.
 
-The kernel says which user is at its other end; nobody can claim to be another one.
+The kernel identifies the connecting user, so the identity cannot be forged.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-SOCKET: Final = "control"  # in the state directory; no backup has it
+SOCKET: Final = "control"  # file name in the state directory; excluded from backups
 MODE: Final = 0o600
 _PATH_BYTES_MAX: Final = 107  # unix(7): sun_path has 108 bytes, the last one is NUL
 _CREDENTIALS: Final = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid, gid
@@ -23,7 +23,7 @@ _CREDENTIALS: Final = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid, gid
 
 @contextlib.contextmanager
 def address_of(path: Path) -> Iterator[str]:
-    """What to bind or connect to, however long the path is."""
+    """Yield an address for binding or connecting to `path`, even if the path is too long for a Unix socket."""
     if len(os.fsencode(path)) <= _PATH_BYTES_MAX:
         yield str(path)
         return
@@ -37,7 +37,7 @@ def address_of(path: Path) -> Iterator[str]:
 async def open_control_socket(
     accept: Callable[[], asyncio.Protocol], path: Path, *, backlog: int, mode: int = MODE
 ) -> asyncio.Server:
-    """Listen there; what a gateway before left is removed. Raises `OSError`."""
+    """Listen on the Unix socket `path`, replacing a stale socket file. Raises `OSError`."""
     listener = _bound(path, mode)
     try:
         return await asyncio.get_running_loop().create_unix_server(accept, sock=listener, backlog=backlog)
@@ -52,7 +52,7 @@ def _bound(path: Path, mode: int) -> socket.socket:
     try:
         with address_of(path) as address:
             listener.bind(address)
-        path.chmod(mode)  # before anybody can connect
+        path.chmod(mode)  # before `listen`, so that no client can connect earlier
     except BaseException:
         listener.close()
         raise
@@ -60,7 +60,7 @@ def _bound(path: Path, mode: int) -> socket.socket:
 
 
 def user_behind(transport: asyncio.BaseTransport) -> str:
-    """The name of the user at the other end, `uid 1001` where there is none."""
+    """Return the peer's user name, or a text such as `uid 1001` if the user has no name."""
     uid = uid_behind(transport)
     try:
         return pwd.getpwuid(uid).pw_name
@@ -69,12 +69,12 @@ def user_behind(transport: asyncio.BaseTransport) -> str:
 
 
 def uid_behind(transport: asyncio.BaseTransport) -> int:
-    """The number of the user at the other end."""
+    """Return the user id of the peer process."""
     return process_behind(transport.get_extra_info("socket"))[1]
 
 
 def process_behind(connection: socket.socket) -> tuple[int, int]:
-    """The numbers of the process at the other end, and of its user."""
+    """Return the process id and user id of the peer."""
     data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
     pid, uid, _gid = _CREDENTIALS.unpack(data)
     return pid, uid

@@ -1,4 +1,4 @@
-"""What transports of datagrams share: they look like those of streams, and one `write` is one datagram."""
+"""Base class for datagram transports that have a stream interface, where each `write` sends one datagram."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from typing import Any
 
 
 class DatagramTransport(asyncio.Transport):
-    """Nothing waits in it: a datagram that the kernel has no room for is lost, as it may be on its way."""
+    """An unbuffered datagram transport. A datagram is dropped if the kernel's buffer is full."""
 
     _is_closing = False
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """`is_datagram`: each write is one."""
+        """Return True for `is_datagram`, and `default` for any other name."""
         return True if name == "is_datagram" else default
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """There is no buffer."""
+        """Do nothing: this transport has no write buffer."""
 
     def get_write_buffer_size(self) -> int:
-        """There is no buffer."""
+        """Return 0: this transport has no write buffer."""
         return 0
 
     def is_closing(self) -> bool:
-        """As asyncio."""
+        """Return whether the transport is closing or closed."""
         return self._is_closing

@@ -1,4 +1,4 @@
-"""One timer for a thing that knows its own next deadline."""
+"""A single timer for an object that computes its own next deadline."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ _COARSE_TICK_NS: Final = 1_000_000  # uvloop counts its timers in whole millisec
 
 
 class DeadlineTimer:
-    """Calls `fire(now_ns)` once `deadline_ns` has come. Moving a deadline later costs nothing.
+    """Calls `fire(now_ns)` when the deadline is reached. Postponing the deadline is free.
 
-    A timer that is set for an earlier time than needed is left alone and looks again when it fires, so
-    a session whose deadline moves with every frame does not touch the loop's timer heap.
+    A timer that is set too early is not rescheduled; it rechecks the deadline when it fires. A session whose
+    deadline moves with every frame therefore does not touch the loop's timer heap.
     """
 
     __slots__ = ("_armed_ns", "_clock", "_deadline_ns", "_fire", "_handle", "_loop", "_tick_ns")
@@ -37,7 +37,7 @@ class DeadlineTimer:
         self._arm(deadline_ns)
 
     def cancel(self) -> None:
-        """Never fire again unless set again."""
+        """Cancel the timer. It can be set again."""
         self._deadline_ns = None
         if self._handle is not None:
             self._handle.cancel()
@@ -48,7 +48,7 @@ class DeadlineTimer:
             self._handle.cancel()
         self._armed_ns = deadline_ns
         tick_ns = self._tick_ns
-        # Whole ticks, rounded up: rounded down, the last fraction of one would be spent in looking again.
+        # Round up to whole ticks; rounding down would busy-loop during the last fraction of a tick.
         ticks = max(0, -(-(deadline_ns - self._clock.monotonic_ns()) // tick_ns))
         self._handle = self._loop.call_later(ticks * tick_ns / 1e9, self._look)
 

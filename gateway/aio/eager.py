@@ -1,4 +1,4 @@
-"""Work that begins at once, and not in the next turn of the loop, as that of a new task does."""
+"""Eager coroutine start: runs a coroutine immediately instead of in the next event loop iteration."""
 
 from __future__ import annotations
 
@@ -7,20 +7,20 @@ from typing import Any, Final
 
 
 async def _nothing() -> None:
-    """What is left where nothing was waited for."""
+    """Do nothing. Returned in place of a coroutine that finished without suspending."""
 
 
 def begun(work: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
-    """Run `work` until it waits for the first time; what is left is for a task.
+    """Run `work` until it first suspends, and return a coroutine for the rest, to be run as a task.
 
-    Until then it is in no task: `asyncio.timeout` and `asyncio.current_task` do not work there. Exceptions
-    are raised in the task.
+    The first part runs outside that task, so `asyncio.timeout` and `asyncio.current_task` do not work there.
+    Exceptions are raised in the task.
     """
     try:
         first = work.send(None)
     except StopIteration:
         return _nothing()
-    except Exception as error:  # noqa: BLE001 - see above
+    except Exception as error:  # noqa: BLE001 - re-raised in the task
         return _raise(error)
     return _go_on(_Rest(work, first))
 
@@ -34,7 +34,7 @@ async def _go_on(rest: _Rest) -> None:
 
 
 class _Rest:
-    """As `await` of a coroutine that waits already."""
+    """An awaitable that resumes a coroutine that is already suspended."""
 
     def __init__(self, work: Coroutine[Any, Any, None], first: object) -> None:
         self._work: Final = work
@@ -45,13 +45,13 @@ class _Rest:
         try:
             while True:
                 try:
-                    answer = yield waits_for
+                    sent_value = yield waits_for
                 except GeneratorExit:
                     work.close()
                     raise
-                except BaseException as error:  # noqa: BLE001 - handed on to who waits
+                except BaseException as error:  # noqa: BLE001 - thrown into the wrapped coroutine
                     waits_for = work.throw(error)
                 else:
-                    waits_for = work.send(answer)
+                    waits_for = work.send(sent_value)
         except StopIteration:
             return

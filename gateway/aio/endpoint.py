@@ -1,4 +1,4 @@
-"""A link that is kept open: connect, pump, lose, wait, connect again."""
+"""Keeps a link connected, reconnecting with backoff when it is lost."""
 
 from __future__ import annotations
 
@@ -14,61 +14,66 @@ from gateway.aio.waiting import wait_at_most
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.components import ListenerLoad
-from gateway.core.driver import LinkState as LinkState  # noqa: PLC0414 - whoever has an endpoint compares its state
 
-STABLE_NS: Final = 5_000_000_000  # a connection that lived this long starts the backoff anew
+# re-exported for users of `Endpoint.state`
+from gateway.core.driver import LinkState as LinkState  # noqa: PLC0414
+
+STABLE_NS: Final = 5_000_000_000  # a connection that lasted this long resets the backoff
 _CLOSE_TIMEOUT_S: Final = 1.0
 STOPPING: Final = "stopping"
 
 
 class RestoredWhen(enum.Enum):
-    """When a lost link counts as back, for people."""
+    """The event after which a lost link is logged as restored."""
 
-    OPEN = "open"  # as soon as the peer takes the connection
+    OPEN = "open"  # as soon as the peer accepts the connection
     HEARD = "heard"  # with the first bytes that come in: opening alone proves nothing
-    OWNER = "owner"  # when the owner calls `settled`: a peer that only refuses is not back
+    OWNER = "owner"  # when the owner calls `settled`, since a peer may connect but reject everything
 
 
 class Reopen(enum.Enum):
-    """When to open a link again whose loss is no fault: some peers close connections as they like."""
+    """When to reconnect after an expected close. Some peers close connections routinely."""
 
     AT_ONCE = "at once"
     ON_DEMAND = "on demand"  # when the owner calls `wake` or `flush`
 
 
 async def pause(wait_s: float, *, unless: asyncio.Event) -> None:
-    """Wait so long, or until the event is set; what was set before counts no more."""
+    """Clear the event `unless`, then sleep for `wait_s` or until it is set."""
     unless.clear()
     await wait_at_most(wait_s, unless)
 
 
 class Opener(Protocol):
-    """Opens one kind of link, again and again: `TcpOpener`, `UdpOpener`, `SerialOpener`."""
+    """Opens connections of one kind, repeatedly: `TcpOpener`, `UdpOpener`, `SerialOpener`."""
 
     @property
     def address(self) -> str:
-        """Where it leads, for people."""
+        """The peer's address, for display."""
         ...
 
     @property
     def awaited(self) -> str:
-        """What is missing while `open` waits, as in "no connection within 5 s"."""
+        """What `open` waits for, as used in timeout messages such as "no connection within 5 s"."""
         ...
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
-        """A pump with an open transport; each attempt takes a new one, and abandons it where it fails.
+        """Open a connection and return its pump. Each attempt creates a new pump, and abandons it on failure.
 
-        Raises `OSError` with what is wrong. May be cancelled.
+        Raises `OSError`. May be cancelled.
         """
         ...
 
     def release(self) -> None:
-        """Nobody opens again for now: what is under way beside the loop is closed when it comes."""
+        """Release resources when no further attempt follows.
+
+        A background open still in progress is closed when it completes.
+        """
         ...
 
 
 class Endpoint:
-    """Keeps one link open for one owner. Logs once when lost, once when back."""
+    """Keeps one link open for one owner. Logs once when it is lost and once when it is restored."""
 
     def __init__(
         self,
@@ -92,39 +97,42 @@ class Endpoint:
         self._pump: Pump | None = None
         self._back: Final = back
         self._log: Final = LinkLog(name, opener.address)
-        self._reopen: Reopen | None = None  # from a loss that is no fault until there is a connection again
+        self._reopen: Reopen | None = None  # set from an expected close until the next connection
         self._demand: Final = asyncio.Event()
         self._hurry: Final = asyncio.Event()
         self._keeper: asyncio.Task[object] | None = None
         self._failure: Exception | None = None
 
     def settled(self) -> None:
-        """The link does its work: say so. With `RestoredWhen.OWNER`, call it once the peer has taken us."""
+        """Log that the link is up.
+
+        With `RestoredWhen.OWNER`, call this once the peer has accepted the session.
+        """
         self._log.up()
 
     def reset_backoff(self) -> None:
-        """Wait only the shortest time before the next attempt: the owner knows why the link was lost."""
+        """Reset the reconnect delay to its minimum. For an owner that knows why the link was lost."""
         self._backoff.reset()
 
     @property
     def reason_down(self) -> str:
-        """Why nothing can be sent over it now, for people; never empty."""
+        """The human-readable reason why the link is down; never empty."""
         if self.last_error == STOPPING:
             return "the gateway closes the link, to stop or to take over a new configuration"
         return self.last_error or "its link is not open yet"
 
     @property
     def ip_bytes(self) -> int:
-        """Over all connections: whole IP packets, both ways."""
+        """The size of all IP packets in both directions, over all connections."""
         return self.traffic.ip_bytes + (0 if self._pump is None else self._pump.ip_bytes)
 
     @property
     def unsent_bytes(self) -> int:
-        """Given to the link, and not even taken by the operating system yet."""
+        """The number of bytes written to the link that the operating system has not accepted yet."""
         return 0 if self._pump is None else self._pump.unsent_bytes
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the depth and limit of the send buffer."""
         return (unsent_level(self._pump),)
 
     def load(self) -> ListenerLoad | None:
@@ -133,25 +141,25 @@ class Endpoint:
         return None if load is None else load()
 
     def wake(self) -> None:
-        """The session has something to send."""
+        """Schedule sending of the session's queued data, reconnecting if the link opens on demand."""
         if self._pump is not None:
             self._pump.wake()
         if self._reopen is not None:
             self._demand.set()
 
     def flush(self) -> None:
-        """The session has something urgent to send."""
+        """Send the session's queued data immediately, reconnecting if the link opens on demand."""
         if self._pump is not None:
             self._pump.flush()
         if self._reopen is not None:
             self._demand.set()
 
     def hurry(self) -> None:
-        """Somebody wants an answer now: where the link is down, do not wait for the next attempt."""
+        """Skip the remaining backoff delay if the link is down."""
         self._hurry.set()
 
     def gather(self, for_s: float) -> None:
-        """Read nothing for so long; see `Pump.gather`."""
+        """Pause reading for `for_s` seconds; see `Pump.gather`."""
         if self._pump is not None:
             self._pump.gather(for_s)
 
@@ -161,31 +169,37 @@ class Endpoint:
             self._pump.drop(reason)
 
     def reopen(self, when: Reopen) -> None:
-        """For the owner, while it is told that the link is down: that is no fault.
+        """Mark the close as expected. The owner calls this from its link-down callback.
 
-        The link counts as up until an attempt to open it fails, and nothing is logged before.
+        The link counts as up, and nothing is logged, until a reconnect attempt fails.
         """
         self._reopen = when
         self._demand.clear()
         self.state = LinkState.UP
 
     def blame(self, reason: str) -> None:
-        """For the owner, while it is told that the link is down: it knows better why."""
+        """Replace the reason for the loss with a more precise one.
+
+        The owner calls this from its link-down callback.
+        """
         self.last_error = reason
 
     def fail(self, error: Exception) -> None:
-        """A fault of the owner outside of the pump's calls, a timer's say: `keep` ends and raises it."""
+        """Make `keep` raise `error`.
+
+        For errors of the owner outside the pump's callbacks, such as in a timer.
+        """
         if self._keeper is not None and self._failure is None:
             self._failure = error
             self._keeper.cancel()
 
     async def keep(self, owner: Owner, *, unreachable: Callable[[str], None] = lambda _reason: None) -> None:
-        """Open and pump until cancelled; on cancellation what the session queued is still sent.
+        """Connect and reconnect until cancelled. On cancellation, the session's queued data is still sent.
 
-        `unreachable` is called with the reason after each attempt to open that failed. Raises what the owner
-        or its session raised, and what `fail` was given.
+        `unreachable` is called with the reason after each failed attempt. Propagates exceptions from the
+        owner or its session, and the one passed to `fail`.
         """
-        keeper = self._begin()
+        task = self._begin()
         try:
             while True:
                 opened_ns = await self._connect_and_pump(owner, unreachable)
@@ -198,7 +212,7 @@ class Endpoint:
                     self._backoff.reset()
                 await pause(self._backoff.wait_s(), unless=self._hurry)
         except asyncio.CancelledError:
-            if self._failure is None or keeper.uncancel():
+            if self._failure is None or task.uncancel():
                 raise
             raise self._failure from None
         finally:
@@ -213,11 +227,11 @@ class Endpoint:
                 self._opener.release()
 
     def _begin(self) -> asyncio.Task[object]:
-        keeper = asyncio.current_task()
-        assert keeper is not None
-        self._keeper = keeper
+        task = asyncio.current_task()
+        assert task is not None
+        self._keeper = task
         self._failure = None
-        return keeper
+        return task
 
     async def _connect_and_pump(self, owner: Owner, unreachable: Callable[[str], None]) -> int | None:
         if self._reopen is None:
@@ -257,7 +271,7 @@ class Endpoint:
         )
 
     def _end(self, reason: str) -> None:
-        """From now on who asks why the link is down is told, also by the owner that hears of it next."""
+        """Record that the link is down and why, before the owner is notified."""
         self.state = LinkState.DOWN
         self.last_error = reason
 

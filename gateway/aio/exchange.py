@@ -42,7 +42,7 @@ class Exchange:
         self.timeout_s: Final = timeout_s
         self._bytes_per_s_min: Final = bytes_per_s_min
         self.bytes_max = bytes_max  # a new value applies from the next `restart`
-        self.framing_bytes = framing_bytes  # likewise
+        self.framing_bytes = framing_bytes  # a new value applies from the next `restart`
         self.on_receive: Callable[[int, float], None] | None = None
         """Called after each read with its size and the seconds it waited. It may sleep to limit the rate."""
         self.restart()
@@ -131,15 +131,15 @@ class Exchange:
         return TimeoutError(f"timed out: no complete response within {self.timeout_s:g} s")
 
     def _resolve(self, host: str, port: int) -> list[str]:
-        """`getaddrinfo` has no timeout, so it runs on a thread that can be abandoned."""
+        """Resolve a host name. `getaddrinfo` has no timeout, so it runs in a thread that can be abandoned."""
         if _is_address(host):
             return [host]
         result: Future[list[str]] = Future()
 
         def resolve() -> None:
             try:
-                found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-                result.set_result(list(dict.fromkeys(str(address[0]) for *_, address in found)))
+                address_infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+                result.set_result(list(dict.fromkeys(str(address[0]) for *_, address in address_infos)))
             except UnicodeError as error:
                 result.set_exception(OSError(f"{host!r} is not a valid host name: {error}"))
             except Exception as error:  # noqa: BLE001 - raised again by `result` in the calling thread

@@ -44,7 +44,7 @@ class GrpcConnections:
         self._name: Final = name
         self._peer_log: Final = PeerLog()
         self._has_called: dict[_Accepted, bool] = {}  # oldest first
-        self._callers: set[str] = set()  # since the last sweep
+        self._callers: set[str] = set()  # peers that made a call since the last sweep
         self._evicted = 0
 
     def mark_valid(self, peer: str) -> None:
@@ -57,27 +57,27 @@ class GrpcConnections:
 
     async def sweep(self, port: int) -> None:
         """Count the connections to `port`, and evict those above the limit."""
-        pacer, known = Pacer(), self._has_called
+        pacer, previous = Pacer(), self._has_called
         callers, self._callers = self._callers, set()
         try:
             descriptors = os.listdir(_DESCRIPTORS)  # noqa: PTH208 - numbers, not paths
         except OSError as error:  # for example, no descriptor is free
-            descriptors = [str(connection.descriptor) for connection in known]
+            descriptors = [str(connection.descriptor) for connection in previous]
             if self._peer_log.is_due("", "sweep", time.monotonic_ns()):
                 _log.warning("cannot count connections", extra={"listener": self._name, "reason": str(error)})
-        found: dict[_Accepted, None] = {}
+        current: dict[_Accepted, None] = {}
         for descriptor in descriptors:
             if (connection := _identify(int(descriptor), port)) is not None:
-                found[connection] = None
+                current[connection] = None
             await pacer.pause()
         addresses = set()
         for peer in callers | self._callers:
             addresses.add(peer_address(peer))
             await pacer.pause()
         self._has_called = {
-            connection: known.get(connection, False) or (connection.host, connection.port) in addresses
-            for connection in known | found
-            if connection in found
+            connection: previous.get(connection, False) or (connection.host, connection.port) in addresses
+            for connection in previous | current
+            if connection in current
         }
         for connection in self._excess():
             self._evict(connection, port)
@@ -88,12 +88,12 @@ class GrpcConnections:
         excess = len(self._has_called) - self._limit
         if excess <= 0:
             return []
-        held: Counter[str] = Counter()
+        counts: Counter[str] = Counter()
         rank: dict[_Accepted, int] = {}
         for connection, has_called in reversed(self._has_called.items()):
             if not has_called:
-                held[connection.host] += 1
-                rank[connection] = held[connection.host]
+                counts[connection.host] += 1
+                rank[connection] = counts[connection.host]
         return sorted(rank, key=rank.__getitem__)[-excess:]  # among equal ranks, the oldest is last
 
     def _evict(self, connection: _Accepted, port: int) -> None:

@@ -1,4 +1,4 @@
-"""Python's search for cycles, set up for a process that loads much once and then only moves values."""
+"""Garbage collector tuning for a process that loads a large configuration once and then only forwards values."""
 
 from __future__ import annotations
 
@@ -8,18 +8,19 @@ from collections.abc import Iterator
 from typing import Final
 
 YOUNG_MAX: Final = 10_000
-"""New objects before they are looked at. Values on their way are thousands at a time, and none is a cycle."""
+"""The generation 0 threshold. Thousands of values are in flight at a time, and none forms a reference cycle.
+"""
 _NEVER: Final = 1 << 30
 
 
 def expect_much() -> None:
-    """Until `settle`, only new objects are looked at: a configuration that is being loaded is no garbage."""
+    """Disable full collections until `settle`, since a configuration that is being loaded is not garbage."""
     gc.set_threshold(YOUNG_MAX, 4, _NEVER)
 
 
 @contextlib.contextmanager
 def growing() -> Iterator[None]:
-    """The same for a while: afterwards the search is as before."""
+    """Disable full collections within the block, then restore the previous thresholds."""
     before = gc.get_threshold()
     expect_much()
     try:
@@ -29,20 +30,20 @@ def growing() -> Iterator[None]:
 
 
 class LongLived:
-    """Objects that stay until the next configuration: the search leaves them alone.
+    """Freezes objects that live until the next reload, so that the garbage collector skips them.
 
-    Each look at everything stops the process, with 10,000 tags for tens of milliseconds, and a burst of
-    values would bring one every second.
+    With 10,000 tags a full collection pauses the process for tens of milliseconds, and a burst of values
+    would trigger one every second.
     """
 
     def __init__(self) -> None:
-        self._most = 0  # so many may there be until all are looked at again
+        self._most = 0  # number of frozen objects above which all are unfrozen and collected
 
     def settle(self) -> None:
-        """What is there now is here to stay.
+        """Collect garbage and freeze all remaining objects.
 
-        A configuration that is replaced leaves few objects that only refer to each other. They are searched
-        for among all once there are a quarter more: a small change costs little.
+        A replaced configuration leaves a few frozen reference cycles. They are collected only once the frozen
+        count has grown by a quarter, so that small changes stay cheap.
         """
         gc.collect()
         gc.freeze()

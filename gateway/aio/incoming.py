@@ -32,7 +32,7 @@ from gateway.core.peer_log import PeerLog
 _log = logging.getLogger("gateway.link")
 
 # Limit (Listeners): Connections that wait for a link with `listen`, including TLS handshakes.
-# Beyond: The longest idle one of the address that holds most is closed.
+# Beyond: The longest idle one from the address with the most connections is closed.
 WAITING_MAX: Final = 8
 _UNPROVEN: Final = "it sent nothing valid, and another connection was waiting"
 
@@ -40,12 +40,12 @@ _UNPROVEN: Final = "it sent nothing valid, and another connection was waiting"
 class _Waiting(asyncio.Protocol):
     """An accepted connection that does not have the link yet. Reading pauses after its first bytes."""
 
-    def __init__(self, far: socket.socket, host: str, changed: Callable[[_Waiting], None]) -> None:
+    def __init__(self, sock: socket.socket, host: str, changed: Callable[[_Waiting], None]) -> None:
         self.host: Final = host
         self.transport: asyncio.Transport | None = None  # once the handshake is complete
         self.received = b""
         self.is_lost = False
-        self._far: Final = far
+        self._far: Final = sock
         self._changed: Final = changed
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -84,9 +84,9 @@ class _Waiting(asyncio.Protocol):
 class IncomingOpener:
     """Accepts the connections of a link on `host:port`, under the listener policy.
 
-    A peer may stay silent until it is polled, so a connection gets the link before it has proved anything.
-    If it has sent nothing valid after `FIRST_REQUEST_NS`, it loses the link to a waiting connection.
-    A connection that has is never evicted: the owner must drop a link that has gone silent.
+    A peer may send nothing until it is polled, so a connection gets the link before it is validated. If it
+    has sent nothing valid after `FIRST_REQUEST_NS`, a waiting connection replaces it. A validated connection
+    is never evicted: the owner must drop an unresponsive link.
     """
 
     def __init__(
@@ -97,16 +97,16 @@ class IncomingOpener:
         self._port: Final = port
         self._allow: Final = tuple(allow)
         self._tls: Final = tls
-        self._near: socket.socket | None = None  # kept from one connection to the next
+        self._near: socket.socket | None = None  # the listening socket, kept open between connections
         self._tasks: Final[set[asyncio.Task[None]]] = set()
         self._table: Final = ConnectionTable[_Waiting](WAITING_MAX)
         self._ready: Final[list[_Waiting]] = []  # past the handshake, oldest first
         self._arrived: Final = asyncio.Event()
         self._peer_log: Final = PeerLog()
-        self._current: tuple[Pump, str] | None = None  # with the peer's address
+        self._current: tuple[Pump, str] | None = None  # the active pump and its peer's host
         self._probation: asyncio.TimerHandle | None = None
-        self._proven_host = ""  # of the last connection that sent something valid
-        self._failure: OSError | None = None  # of a handshake, for `open` to raise
+        self._proven_host = ""  # host of the last connection that sent something valid
+        self._failure: OSError | None = None  # the last handshake error, for `open` to raise
         self.refused = 0
 
     @property
@@ -166,32 +166,32 @@ class IncomingOpener:
     async def _accept(self, near: socket.socket) -> None:
         while True:
             try:
-                far, address = await accept_socket(asyncio.get_running_loop(), near)
+                sock, address = await accept_socket(asyncio.get_running_loop(), near)
             except OSError as error:
                 self._refuse("", Refusal.EXHAUSTED, explain(error))
                 await asyncio.sleep(EXHAUSTED_WAIT_S)
                 continue
-            self._admit(far, plain_host(address[0]))
+            self._admit(sock, plain_host(address[0]))
             await asyncio.sleep(0)  # a flood must not hold the event loop
 
-    def _admit(self, far: socket.socket, host: str) -> None:
+    def _admit(self, sock: socket.socket, host: str) -> None:
         if self._allow and not is_in(host, self._allow):
-            far.close()
+            sock.close()
             self._refuse(host, Refusal.NOT_ALLOWED)
             return
-        waiting = _Waiting(far, host, self._update)
+        waiting = _Waiting(sock, host, self._update)
         evicted = self._table.admit(waiting, host, time.monotonic_ns()).evicted  # all are idle: no refusal
         if evicted is not None:
             self._remove(evicted)
             evicted.abort()
             self._log_eviction(evicted.host, "too many connections wait for the link")
-        task = self._start(self._greet(far, waiting))
-        task.add_done_callback(lambda _task: far.close() if waiting.transport is None else None)
+        task = self._start(self._greet(sock, waiting))
+        task.add_done_callback(lambda _task: sock.close() if waiting.transport is None else None)
 
-    async def _greet(self, far: socket.socket, waiting: _Waiting) -> None:
+    async def _greet(self, sock: socket.socket, waiting: _Waiting) -> None:
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: waiting, far, ssl=self._tls, ssl_handshake_timeout=HANDSHAKE_S if self._tls else None
+                lambda: waiting, sock, ssl=self._tls, ssl_handshake_timeout=HANDSHAKE_S if self._tls else None
             )
         except OSError as error:
             if waiting in self._table:  # otherwise it failed because it was evicted
@@ -217,10 +217,12 @@ class IncomingOpener:
             self._ready.remove(waiting)
 
     def _choose(self) -> _Waiting:
-        """Prefer the last valid peer, then the peer that holds fewest, then the newest connection."""
-        held = Counter(waiting.host for waiting in self._table)
+        """Choose a waiting connection: prefer the last valid peer, then the peer with the fewest connections,
+        then the newest.
+        """
+        counts = Counter(waiting.host for waiting in self._table)
         return min(
-            reversed(self._ready), key=lambda ready: (ready.host != self._proven_host, held[ready.host])
+            reversed(self._ready), key=lambda ready: (ready.host != self._proven_host, counts[ready.host])
         )
 
     def _end_probation(self) -> None:
@@ -247,8 +249,8 @@ class IncomingOpener:
             facts = {"address": self.address, "peer": host, "reason": reason}
             _log.warning("connection closed to make room, logged once for this peer", extra=facts)
 
-    def _refuse(self, host: str, why: Refusal, detail: str = "") -> None:
+    def _refuse(self, host: str, refusal: Refusal, detail: str = "") -> None:
         self.refused += 1
-        if self._peer_log.is_due(host, why, time.monotonic_ns()):
+        if self._peer_log.is_due(host, refusal, time.monotonic_ns()):
             facts = {"address": self.address, "peer": host} | ({"reason": detail} if detail else {})
-            _log.warning(f"connection refused: {why.value}, said once for this peer", extra=facts)
+            _log.warning(f"connection refused: {refusal.value}, said once for this peer", extra=facts)

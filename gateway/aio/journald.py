@@ -17,12 +17,12 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 SOCKET: Final = "/run/systemd/journal/socket"
-PREFIX: Final = "GATEWAY_"  # so that no fact of ours is taken for a field that journald knows, such as UNIT
+PREFIX: Final = "GATEWAY_"  # prevents clashes with journald's own fields, such as UNIT
 FIELDS_MAX: Final = 64
-NAME_CHARACTERS_MAX: Final = 64 - len(PREFIX)  # of a field: journald drops longer ones
-VALUE_BYTES_MAX: Final = 16_384  # of one value; a datagram must fit the socket's send buffer
-PATIENCE_MS: Final = 20  # for a journald that is slow; the event loop waits meanwhile
-PRIORITY: Final = {"CRITICAL": 2, "ERROR": 3, "WARNING": 4, "INFO": 6, "DEBUG": 7}  # of syslog(3)
+NAME_CHARACTERS_MAX: Final = 64 - len(PREFIX)  # length of a field name; journald drops longer ones
+VALUE_BYTES_MAX: Final = 16_384  # per value; a datagram must fit the socket's send buffer
+PATIENCE_MS: Final = 20  # send timeout for a slow journald; the event loop is blocked meanwhile
+PRIORITY: Final = {"CRITICAL": 2, "ERROR": 3, "WARNING": 4, "INFO": 6, "DEBUG": 7}  # syslog(3) priorities
 _NOT_A_NAME: Final = re.compile(r"[^A-Z0-9_]")
 
 
@@ -30,14 +30,14 @@ def is_journal(descriptor: int, environ: Mapping[str, str] = os.environ) -> bool
     """Whether a descriptor goes to journald: $JOURNAL_STREAM is its device:inode, systemd.exec(5)."""
     device, _, inode = environ.get("JOURNAL_STREAM", "").partition(":")
     try:
-        found = os.fstat(descriptor)
+        status = os.fstat(descriptor)
     except OSError:
         return False
-    return (device, inode) == (str(found.st_dev), str(found.st_ino))
+    return (device, inode) == (str(status.st_dev), str(status.st_ino))
 
 
 def encode(fields: Mapping[str, str]) -> bytes:
-    """One entry."""
+    """Encode one journal entry in the native protocol."""
     parts: list[bytes] = []
     for name, text in fields.items():
         value = text.encode(errors="backslashreplace")[:VALUE_BYTES_MAX]
@@ -49,7 +49,10 @@ def encode(fields: Mapping[str, str]) -> bytes:
 
 
 class JournalHandler(logging.Handler):
-    """Sends to journald and never waits for it: what it does not take is counted and said later."""
+    """A logging handler that sends to journald with a very short timeout.
+
+    Dropped entries are counted and reported later.
+    """
 
     def __init__(
         self,
@@ -58,7 +61,7 @@ class JournalHandler(logging.Handler):
         facts: Callable[[logging.LogRecord], Mapping[str, Any]],
         address: str,
     ) -> None:
-        """`words` makes the line that people read. Raises `OSError` where there is no journald."""
+        """Connect to journald, or raise `OSError`. `words` formats a record's human-readable message."""
         super().__init__()
         self._words = words
         self._facts = facts
@@ -70,11 +73,11 @@ class JournalHandler(logging.Handler):
         except OSError:
             self._socket.close()
             raise
-        self.dropped = 0  # since the last line that went out
-        self.lost = 0  # in all
+        self.dropped = 0  # entries dropped since the last successful send
+        self.lost = 0  # total of dropped entries
 
     def emit(self, record: logging.LogRecord) -> None:
-        """One datagram."""
+        """Send a record as one datagram, or count it as dropped."""
         try:
             data = encode(self._fields(record))
             if self.dropped and self._send(encode(self._apology())):
@@ -82,11 +85,11 @@ class JournalHandler(logging.Handler):
             if self.dropped or not self._send(data):
                 self.dropped += 1
                 self.lost += 1
-        except Exception:  # noqa: BLE001 - as logging wants it: a log line must not end what it tells about
+        except Exception:  # noqa: BLE001 - logging convention: a failure to log must not break the caller
             self.handleError(record)
 
     def close(self) -> None:
-        """As `Handler.close`."""
+        """Close the socket and the handler."""
         self._socket.close()
         super().close()
 
@@ -103,20 +106,20 @@ class JournalHandler(logging.Handler):
         return fields
 
     def _apology(self) -> dict[str, str]:
-        words = f"{self.dropped} log lines are missing here: journald did not take them"
-        return {"MESSAGE": words, "PRIORITY": "4", "SYSLOG_IDENTIFIER": "edge-gateway"}
+        message = f"{self.dropped} log lines are missing here: journald did not take them"
+        return {"MESSAGE": message, "PRIORITY": "4", "SYSLOG_IDENTIFIER": "edge-gateway"}
 
     def _send(self, data: bytes) -> bool:
-        for patience_ms in (0 if self.dropped else PATIENCE_MS, None):
+        for timeout_ms in (0 if self.dropped else PATIENCE_MS, None):
             try:
                 self._socket.send(data)
             except BlockingIOError:
-                if patience_ms is None:
+                if timeout_ms is None:
                     return False
                 poll = select.poll()
                 poll.register(self._socket, select.POLLOUT)
-                poll.poll(patience_ms)
-            except OSError:  # too large, or journald is away: it comes back on the same path
+                poll.poll(timeout_ms)
+            except OSError:  # too large, or journald is restarting; it reuses the same path
                 self._reconnect()
                 return False
             else:
@@ -127,4 +130,4 @@ class JournalHandler(logging.Handler):
         try:
             self._socket.connect(self._address)
         except OSError:
-            return  # the next line tries again
+            return  # retried with the next log entry

@@ -1,4 +1,4 @@
-"""Lines that come in on standard input, without ever waiting for one in the loop."""
+"""Reads lines from standard input without blocking the event loop."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from typing import IO
 
 
 def on_lines(take: Callable[[str], None], source: IO[str] | None = None) -> None:
-    """Have the running loop call `take` with each line of `source` (standard input) until that ends.
+    """Call `take` in the running loop with each line of `source` (default: standard input) until end of file.
 
-    A thread reads, and is left behind where the process ends first: nobody can wake it.
+    The reader is a daemon thread, because a blocking read cannot be interrupted at exit.
     """
     loop = asyncio.get_running_loop()
     lines = sys.stdin if source is None else source
@@ -21,7 +21,7 @@ def on_lines(take: Callable[[str], None], source: IO[str] | None = None) -> None
         try:
             for line in lines:
                 loop.call_soon_threadsafe(take, line.strip())
-        except (OSError, ValueError, RuntimeError):  # closed under us, or the loop is: there is no more
+        except (OSError, ValueError, RuntimeError):  # the stream or the event loop was closed
             return
 
     threading.Thread(target=read, name="standard input", daemon=True).start()

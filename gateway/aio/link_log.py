@@ -1,37 +1,39 @@
-"""What people read of a link: once when it is up, once when it is lost, once when it is back.
+"""Logs a link's state changes: once when it comes up, once when it is lost, and once when it is restored.
 
-A new reason that lasts is told too: a server that comes back with another certificate was lost because it
-shut down, and that is no longer why."""
+A new failure reason is also logged if it persists, for example when a server shuts down and then returns with
+a different certificate.
+"""
 
 from __future__ import annotations
 
 import logging
 from typing import Final
 
-ATTEMPTS: Final = 10  # in a row that fail for the same reason: minutes, in which most peers have restarted
-REASONS_MAX: Final = 5  # told of one loss
+# consecutive failures before a new reason is logged; they take minutes, enough for most peers to restart
+ATTEMPTS: Final = 10
+REASONS_MAX: Final = 5  # maximum number of reasons logged per outage
 _log = logging.getLogger("gateway.link")
 
 
 class LinkLog:
-    """Of one link."""
+    """Logs the state changes of one link without repetition."""
 
     def __init__(self, name: str, address: str) -> None:
         self._facts: Final = {"link": name, "address": address}
-        self._was_up = False  # ever
-        self._told: Final[set[str]] = set()  # reasons since it was lost
-        self._reason, self._attempts = "", 0  # the last one, and how often in a row
+        self._was_up = False  # whether the link has ever been up
+        self._told: Final[set[str]] = set()  # reasons logged during the current outage
+        self._reason, self._attempts = "", 0  # the last reason, and its number of consecutive failures
 
     def up(self) -> None:
-        """It does its work."""
+        """Log that the link is up, if this is the first time or an outage was logged."""
         if self._was_up and not self._told:
-            return  # nobody was told that it was closed
+            return  # no outage was logged
         self._was_up = True
         _log.info("link is back" if self._told else "link is up", extra=self._facts)
         self._told.clear()
 
     def down(self, reason: str) -> None:
-        """It does not: said after each attempt."""
+        """Record a failed attempt. Log it if it starts an outage or has a new, persistent reason."""
         self._attempts = self._attempts + 1 if reason == self._reason else 1
         self._reason = reason
         if not self._told:

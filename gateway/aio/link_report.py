@@ -1,4 +1,4 @@
-"""What drivers and servers on an endpoint or a listener tell of their link."""
+"""Builds the `LinkReport` of drivers and servers that use an endpoint or a listener."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _NONE: Final[Mapping[str, int]] = {}
 
 
 class ReportedDevice(Protocol):
-    """What a driver keeps of a device for its report."""
+    """The per-device state that a driver provides for its status report."""
 
     @property
     def name(self) -> str: ...
@@ -44,7 +44,10 @@ class ReportedLink(Protocol):
 
 
 class _Devices(Collection[DeviceReport]):
-    """Made when somebody reads them: the counters of a link are asked each second, its devices by people."""
+    """Device reports that are built lazily.
+
+    Link counters are polled every second, device details only on request.
+    """
 
     def __init__(
         self, devices: Collection[ReportedDevice], overruns: Callable[[], Mapping[str, int]]
@@ -55,20 +58,20 @@ class _Devices(Collection[DeviceReport]):
     def __len__(self) -> int:
         return len(self._devices)
 
-    def __contains__(self, one: object) -> bool:
-        return one in tuple(self)
+    def __contains__(self, item: object) -> bool:
+        return item in tuple(self)
 
     def __iter__(self) -> Iterator[DeviceReport]:
         overruns = self._overruns()
-        for one in self._devices:
+        for device in self._devices:
             yield DeviceReport(
-                name=one.name,
-                state=one.state,
-                reason=one.reason,
-                scans=one.scan_count,
-                failures=one.failure_count,
-                overruns=overruns.get(one.name, 0),
-                identity=one.identity,
+                name=device.name,
+                state=device.state,
+                reason=device.reason,
+                scans=device.scan_count,
+                failures=device.failure_count,
+                overruns=overruns.get(device.name, 0),
+                identity=device.identity,
             )
 
 
@@ -81,7 +84,7 @@ def link_report(
     paused_scans: int = 0,
     overruns: Callable[[], Mapping[str, int]] = dict,
 ) -> LinkReport:
-    """Of a driver whose link is kept open. `overruns()`: by device."""
+    """Build the report of a driver with a persistent link. `overruns()` returns the overrun count per device."""
     return LinkReport(
         state=link.state,
         address=link.address,
@@ -106,7 +109,7 @@ def server_report(
     counters: Mapping[str, int] = _NONE,
     listener: ListenerLoad | None = None,
 ) -> LinkReport:
-    """Of a server, whatever it listens on. `refusals`: requests, by the protocol's code or reason."""
+    """Build the report of a server. `refusals` counts rejected requests by protocol code or reason."""
     return LinkReport(
         state=LinkState.UP if is_up else LinkState.DOWN,
         address=address,

@@ -18,15 +18,22 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from gateway.aio.accepted import Connection as Connection  # noqa: PLC0414 - part of this module's interface
-from gateway.aio.accepted import Peer as Peer  # noqa: PLC0414 - as above
+# re-exported as part of this module's interface
+from gateway.aio.accepted import Connection as Connection  # noqa: PLC0414
+
+# re-exported as part of this module's interface
+from gateway.aio.accepted import Peer as Peer  # noqa: PLC0414
 from gateway.aio.backoff import Backoff
-from gateway.aio.listener_bound import CONNECTIONS as CONNECTIONS  # noqa: PLC0414 - as above
+
+# re-exported as part of this module's interface
+from gateway.aio.listener_bound import CONNECTIONS as CONNECTIONS  # noqa: PLC0414
 from gateway.aio.pump import Owner, Pump, explain
 from gateway.aio.tcp import socket_address
 from gateway.aio.udp_server import DatagramServer
 from gateway.core.admission import RECEIVE_NS, ConnectionTable, Phase
-from gateway.core.admission import EvictionPolicy as EvictionPolicy  # noqa: PLC0414 - as above
+
+# re-exported as part of this module's interface
+from gateway.core.admission import EvictionPolicy as EvictionPolicy  # noqa: PLC0414
 from gateway.core.bounded import Level
 from gateway.core.client_log import ClientLog
 from gateway.core.clock import Clock
@@ -40,18 +47,19 @@ _log = logging.getLogger("gateway.listener")
 # Beyond: One that never sent a valid request is closed, else an idle one, else the new one is refused.
 # Key: `connections`, and `connections_per_peer` for one address
 CONNECTIONS_MAX: Final = 64
-BACKLOG_MAX: Final = 128  # connections that the kernel holds for us, listen(2)
-HANDSHAKE_S: Final = 10.0  # for a TLS client
-_RESERVE_CHECK_S: Final = 1.0  # only while there are more connections than the limit
+BACKLOG_MAX: Final = 128  # length of the kernel's accept queue, listen(2)
+HANDSHAKE_S: Final = 10.0  # timeout for a client's TLS handshake
+_RESERVE_CHECK_S: Final = 1.0  # check interval while there are more connections than the limit
 _EVICTED: Final = "room was needed for another, and it was silent longest"
-EXHAUSTED_WAIT_S: Final = 0.5  # no file descriptors: others may give some back
-_LOOKS_A_LIMIT: Final = 4  # an idle connection is noticed at most a quarter of the limit too late
+EXHAUSTED_WAIT_S: Final = 0.5  # delay before accepting again when file descriptors are exhausted
+# idle checks per timeout period, so detection is at most a quarter of the timeout late
+_LOOKS_A_LIMIT: Final = 4
 
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class Medium(enum.Enum):
-    """What the connections travel on."""
+    """The transport of a listener's connections."""
 
     TCP = "tcp"
     TLS = "tls"
@@ -59,7 +67,7 @@ class Medium(enum.Enum):
 
 
 class Refusal(enum.Enum):
-    """Why somebody was not let in."""
+    """The reason why a connection was rejected."""
 
     NOT_ALLOWED = "not in allow"
     FULL = "too many connections"
@@ -79,11 +87,11 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
 
 
 Accept: TypeAlias = Callable[[Connection], Owner | str]
-"""Who owns a new connection, with a session of its own; or why it is refused."""
+"""A callback that returns the owner of a new connection, with its own session, or a rejection reason."""
 
 
 class Listener:
-    """Listens on `host:port` until cancelled; binding is tried again until it works."""
+    """Listens on `host:port` until cancelled. Binding is retried until it succeeds."""
 
     def __init__(
         self,
@@ -98,9 +106,11 @@ class Listener:
         limits: Limits | None = None,
         backoff: Backoff | None = None,
     ) -> None:
-        """`host`: an address of this machine; `::` for all, `0.0.0.0` for all of IPv4. `port` 0: any free.
+        """Create a listener.
 
-        `tls` with `Medium.TLS`: from `gateway.aio.tls.server_context`.
+        `host` is a local address: `::` for all, `0.0.0.0` for all IPv4. Port 0 picks a free port.
+
+        `Medium.TLS` needs `tls`, from `gateway.aio.tls.server_context`.
         """
         if (over is Medium.TLS) is not (tls is not None):
             raise InvariantError(f"listener {name}: a TLS context goes with {Medium.TLS}, and only with it")
@@ -108,10 +118,10 @@ class Listener:
         self.connections: Final[set[Connection]] = set()
         self.refused: Final = dict.fromkeys(Refusal, 0)
         self.accepted = 0
-        self.idle = 0  # closed for being idle
-        self.crashes = 0  # connections that a fault of ours ended
+        self.idle = 0  # number of connections closed by the idle timeout
+        self.crashes = 0  # number of connections ended by an internal error
         self.last_error = ""
-        self.bound: tuple[str, int] | None = None  # where it listens now
+        self.bound: tuple[str, int] | None = None  # the bound address; None while not listening
         self._host: Final = host
         self._port: Final = port
         self._accept: Final = accept
@@ -128,17 +138,17 @@ class Listener:
             refresh=self._refresh,
         )
         self._clients: Final = ClientLog(host, port, medium=over.value, allow=self.limits.allow)
-        self._dialled: Final[dict[Connection, str]] = {}  # our address, of each open connection
+        self._dialled: Final[dict[Connection, str]] = {}  # the local address of each open connection
         self._refreshed_ns = 0
         self._reserve_check: asyncio.TimerHandle | None = None
 
     @property
     def address(self) -> str:
-        """Where it listens, or is to."""
+        """The bound address, or the configured one before binding."""
         return socket_address(*(self.bound or (self._host, self._port)))
 
     def levels(self) -> tuple[Level, ...]:
-        """How many are connected, how many may be, and how many were refused, for whatever reason."""
+        """Return the connection count, its limit, and the total of rejected connections."""
         return (CONNECTIONS.at(len(self._table), self.limits.connections_max, sum(self.refused.values())),)
 
     def load(self) -> ListenerLoad:
@@ -148,90 +158,92 @@ class Listener:
         return msgspec.structs.replace(self._table.load(), entrance=entrance)
 
     def validate(self, connection: Connection) -> None:
-        """See `ConnectionPolicy.validate`."""
+        """Record the first valid request of a connection, evicting another one if necessary."""
         now_ns = self._clock.monotonic_ns()
         self._clients.served(connection.peer.host, self._dialled.get(connection, ""), now_ns)
         self._evict(self._table.validate(connection, now_ns))
 
     def release(self, connection: Connection) -> None:
-        """See `ConnectionPolicy.release`."""
+        """Free the slot of a connection that is being closed."""
         self._table.remove(connection)
 
     def is_log_due(self, host: str, topic: Hashable) -> bool:
-        """See `ConnectionPolicy.is_log_due`."""
+        """Return whether an event that a peer caused may be logged under the rate limit."""
         return self._peer_log.is_due(host, topic, self._clock.monotonic_ns())
 
     async def serve(self) -> None:
-        """Take connections until cancelled; then every session sends what it has queued, and closes."""
-        near = await self._bind()
+        """Accept connections until cancelled; then flush and close every session."""
+        server_socket = await self._bind()
         try:
             async with asyncio.TaskGroup() as group:
                 if self.limits.idle_ns:
                     group.create_task(self._watch_idle())
                 if self._over is Medium.UDP:
-                    server = DatagramServer(near, asyncio.get_running_loop(), self._new_datagram_peer)
+                    server = DatagramServer(
+                        server_socket, asyncio.get_running_loop(), self._new_datagram_peer
+                    )
                     group.create_task(server.serve())
                 else:
-                    await self._take(near, group)
+                    await self._take(server_socket, group)
         finally:
             self.bound = None
-            near.close()
+            server_socket.close()
             if self._reserve_check is not None:
                 self._reserve_check.cancel()
                 self._reserve_check = None
-            for one in list(self._table):
-                if one.handshake is not None:  # its task was cancelled before it started
-                    one.handshake.close()
-                self._table.remove(one)
-            await asyncio.gather(*(one.close() for one in list(self.connections)))
+            for connection in list(self._table):
+                if connection.handshake is not None:  # its task was cancelled before it started
+                    connection.handshake.close()
+                self._table.remove(connection)
+            await asyncio.gather(*(connection.close() for connection in list(self.connections)))
 
     async def _bind(self) -> socket.socket:
-        was_said = False
+        was_logged = False
         while True:
             try:
-                near = bound_socket(self._host, self._port, self._over)
+                server_socket = bound_socket(self._host, self._port, self._over)
             except OSError as error:
                 self.last_error = (
                     f"cannot listen on {socket_address(self._host, self._port)}: {explain(error)}"
                 )
-                if not was_said:
-                    was_said = True
+                if not was_logged:
+                    was_logged = True
                     facts = {"listener": self.name, "reason": self.last_error}
                     _log.error("cannot listen, trying again until it works", extra=facts)
                 await asyncio.sleep(self._backoff.wait_s())
                 continue
-            self.bound = near.getsockname()[:2]
+            self.bound = server_socket.getsockname()[:2]
             self.last_error = ""
             _log.info("listening", extra={"listener": self.name, "address": socket_address(*self.bound)})
-            return near
+            return server_socket
 
-    async def _take(self, near: socket.socket, group: asyncio.TaskGroup) -> None:
+    async def _take(self, server_socket: socket.socket, group: asyncio.TaskGroup) -> None:
         loop = asyncio.get_running_loop()
         while True:
             try:
-                far, address = await accept_socket(loop, near)
+                sock, address = await accept_socket(loop, server_socket)
             except OSError as error:
                 self._refuse(Refusal.EXHAUSTED, "", explain(error))
                 await asyncio.sleep(EXHAUSTED_WAIT_S)
                 continue
             connection = self._admit(address)
             if connection is not None:
-                connection.handshake = far
-                group.create_task(self._greet(far, connection))
+                connection.handshake = sock
+                group.create_task(self._greet(sock, connection))
             else:
-                far.close()
-            await asyncio.sleep(0)  # it counts from now on, and a flood leaves others their turn
+                sock.close()
+            await asyncio.sleep(0)  # yield, so that a flood of connections cannot starve other tasks
 
-    async def _greet(self, far: socket.socket, connection: Connection) -> None:
+    async def _greet(self, sock: socket.socket, connection: Connection) -> None:
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: _Gate(lambda transport: self._enter(connection, transport)),
-                far,
+                sock,
                 ssl=self._tls,
                 ssl_handshake_timeout=HANDSHAKE_S if self._tls else None,
             )
-        except (OSError, ssl.SSLError) as error:  # TimeoutError of the handshake, too
-            far.close()
+        except (OSError, ssl.SSLError) as error:  # includes a handshake timeout
+            sock.close()
             if connection in self._table:  # otherwise it failed because it was evicted
                 self._refuse(Refusal.HANDSHAKE, connection.peer.host, explain(error))
         finally:
@@ -269,11 +281,16 @@ class Listener:
         now_ns = self._clock.monotonic_ns()
         is_stale = now_ns - self._refreshed_ns > RECEIVE_NS  # an incomplete request may be a new one
         self._refreshed_ns = now_ns
-        for one in self._table:
+        for connection in self._table:
             if is_stale:
-                self._table.update(one, Phase.IDLE, one.heard_ns)
-            self._table.update(one, one.phase, one.heard_ns, one.traffic.bytes_received - one.reported_bytes)
-            one.reported_bytes = one.traffic.bytes_received
+                self._table.update(connection, Phase.IDLE, connection.heard_ns)
+            self._table.update(
+                connection,
+                connection.phase,
+                connection.heard_ns,
+                connection.traffic.bytes_received - connection.reported_bytes,
+            )
+            connection.reported_bytes = connection.traffic.bytes_received
 
     def _schedule_reserve_check(self) -> None:
         if self._table.is_over_limit and self._reserve_check is None:
@@ -281,8 +298,8 @@ class Listener:
 
     def _check_reserve(self) -> None:
         self._reserve_check = None
-        for one in self._table.expire(self._clock.monotonic_ns()):
-            self._evict(one)
+        for connection in self._table.expire(self._clock.monotonic_ns()):
+            self._evict(connection)
         self._schedule_reserve_check()
 
     def _enter(self, connection: Connection, transport: asyncio.BaseTransport) -> Pump | None:
@@ -330,28 +347,28 @@ class Listener:
         while True:
             await asyncio.sleep(idle_ns / _LOOKS_A_LIMIT / 1e9)
             now_ns = self._clock.monotonic_ns()
-            for one in list(self.connections):
-                if now_ns - one.heard_ns >= idle_ns:
+            for connection in list(self.connections):
+                if now_ns - connection.heard_ns >= idle_ns:
                     self.idle += 1
-                    one.drop(f"nothing was heard for {idle_ns / 1e9:g} s")
+                    connection.drop(f"nothing was heard for {idle_ns / 1e9:g} s")
 
-    def _refuse(self, why: Refusal, host: str, more: str) -> None:
+    def _refuse(self, refusal: Refusal, host: str, more: str) -> None:
         """Count a refusal, and log it once for each host."""
-        self.refused[why] += 1
-        self._clients.refused(host, why.value)
-        if self.is_log_due(host, why):
-            facts = {"listener": self.name, "peer": host, "reason": f"{why.value}{more and f': {more}'}"}
+        self.refused[refusal] += 1
+        self._clients.refused(host, refusal.value)
+        if self.is_log_due(host, refusal):
+            facts = {"listener": self.name, "peer": host, "reason": f"{refusal.value}{more and f': {more}'}"}
             _log.warning("connection refused, said once for this peer", extra=facts)
 
 
 class _Gate(asyncio.Protocol):
-    """What a connection has until it is known who owns it."""
+    """A temporary protocol that a connection uses until it has an owner."""
 
     def __init__(self, enter: Callable[[asyncio.BaseTransport], Pump | None]) -> None:
         self._enter = enter
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The connection is open, and its handshake done."""
+        """Hand the connection to its pump after the handshake, or abort it if it is rejected."""
         pump = self._enter(transport)
         if pump is None:
             transport.abort()  # type: ignore[attr-defined]  # every stream transport has it
@@ -361,29 +378,29 @@ class _Gate(asyncio.Protocol):
 
 
 def bound_socket(host: str, port: int, over: Medium) -> socket.socket:
-    """A socket of ours that listens, or takes datagrams. Raises `OSError`."""
+    """Create a non-blocking listening TCP socket or a bound UDP socket. Raises `OSError`."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     if over is Medium.UDP:
-        near = socket.socket(family, socket.SOCK_DGRAM)
+        server_socket = socket.socket(family, socket.SOCK_DGRAM)
     else:
-        near = socket.socket(family, socket.SOCK_STREAM)
+        server_socket = socket.socket(family, socket.SOCK_STREAM)
     try:
-        near.setblocking(False)
+        server_socket.setblocking(False)
         if over is not Medium.UDP:
-            near.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            server_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if host == "::":
-            near.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-        near.bind((host, port))
+            server_socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        server_socket.bind((host, port))
         if over is not Medium.UDP:
-            near.listen(BACKLOG_MAX)
+            server_socket.listen(BACKLOG_MAX)
     except BaseException:
-        near.close()
+        server_socket.close()
         raise
-    return near
+    return server_socket
 
 
 def plain_host(host: str) -> str:
-    """An IPv4 address that came in over an IPv6 socket, as everybody writes it."""
+    """Convert an IPv4-mapped IPv6 address to dotted IPv4 notation. Other hosts are returned unchanged."""
     mapped = None
     with contextlib.suppress(ValueError):
         mapped = ipaddress.IPv6Address(host.partition("%")[0]).ipv4_mapped
@@ -396,19 +413,21 @@ def is_in(host: str, networks: Iterable[Network]) -> bool:
     return any(address in network for network in networks)
 
 
-async def accept_socket(loop: asyncio.AbstractEventLoop, near: socket.socket) -> tuple[socket.socket, Any]:
-    """As `loop.sock_accept`, which loses a connection that comes in while it is cancelled."""
+async def accept_socket(
+    loop: asyncio.AbstractEventLoop, server_socket: socket.socket
+) -> tuple[socket.socket, Any]:
+    """Accept a connection. Unlike `loop.sock_accept`, this loses none when it is cancelled."""
     while True:
         try:
-            far, address = near.accept()
+            sock, address = server_socket.accept()
         except BlockingIOError:
             ready = asyncio.Event()
-            loop.add_reader(near, ready.set)
+            loop.add_reader(server_socket, ready.set)
             try:
                 await ready.wait()
             finally:
-                if near.fileno() >= 0:  # otherwise its owner has removed the reader and closed it
-                    loop.remove_reader(near)
+                if server_socket.fileno() >= 0:  # otherwise its owner has removed the reader and closed it
+                    loop.remove_reader(server_socket)
         else:
-            far.setblocking(False)
-            return far, address
+            sock.setblocking(False)
+            return sock, address

@@ -1,4 +1,4 @@
-"""Log lines on their way out: a reader of standard error that stands still holds up nobody."""
+"""A non-blocking log handler, so that a stalled reader of standard error cannot block the gateway."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Final, TextIO
 from gateway.core.bounded import Bound, Level
 
 QUEUED_BYTES_MAX: Final = 1 << 20
-DRAIN_S: Final = 1.0  # at the end of the process, for what is still queued
+DRAIN_S: Final = 1.0  # time allowed at exit for writing the queued lines
 QUEUE: Final = Bound(
     noun="log_waiting",
     unit="bytes",
@@ -26,10 +26,10 @@ QUEUE: Final = Bound(
 
 
 class LineWriter(logging.Handler):
-    """Formats where it is called and writes on a thread of its own, which lives as long as the process.
+    """A log handler that formats records in the calling thread and writes them in a daemon thread.
 
-    It writes to the descriptor itself: a thread that stands in a buffered stream keeps that stream's lock,
-    and Python wants it at the end.
+    It writes directly to the file descriptor, because a thread blocked in a buffered stream would hold the
+    lock that Python needs at exit.
     """
 
     def __init__(self, stream: TextIO) -> None:
@@ -43,17 +43,17 @@ class LineWriter(logging.Handler):
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
         self._dropped = 0
-        self._untold = 0  # of the dropped
+        self._untold = 0  # dropped lines that have not been reported yet
         self._changed = threading.Condition()
         self._thread: threading.Thread | None = None
 
     def level_now(self) -> Level:
-        """How much waits."""
+        """Return the queue's size, its limit and the number of dropped lines."""
         with self._changed:
             return QUEUE.at(self._waiting_bytes, QUEUED_BYTES_MAX, self._dropped)
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Queue its line; never waits for the stream."""
+        """Format and queue a record without blocking."""
         try:
             line = (self.format(record) + "\n").encode(self._encoding, "backslashreplace")
         except Exception:  # noqa: BLE001 - what logging does with a record that cannot be formatted
@@ -73,9 +73,9 @@ class LineWriter(logging.Handler):
 
     def flush(self) -> None:
         """Wait until all is written, at most `DRAIN_S`."""
-        give_up = time.monotonic() + DRAIN_S
+        deadline = time.monotonic() + DRAIN_S
         with self._changed:
-            while self._waiting_bytes and (left := give_up - time.monotonic()) > 0:
+            while self._waiting_bytes and (left := deadline - time.monotonic()) > 0:
                 self._changed.wait(left)
 
     def _run(self) -> None:
@@ -85,12 +85,12 @@ class LineWriter(logging.Handler):
                     self._changed.wait()
                 lines = list(self._waiting)
                 self._waiting.clear()
-                untold, self._untold = self._untold, 0
-            if untold:
-                lines.append(self._gap(untold))
+                unreported, self._untold = self._untold, 0
+            if unreported:
+                lines.append(self._gap(unreported))
             lost = 0 if self._write(b"".join(lines)) else len(lines)
             with self._changed:
-                self._waiting_bytes -= sum(map(len, lines)) - (len(lines[-1]) if untold else 0)
+                self._waiting_bytes -= sum(map(len, lines)) - (len(lines[-1]) if unreported else 0)
                 self._dropped += lost
                 self._changed.notify_all()
 
@@ -109,8 +109,8 @@ class LineWriter(logging.Handler):
             while view:
                 try:
                     view = view[os.write(self._descriptor, view) :]
-                except BlockingIOError:  # somebody else made it so
+                except BlockingIOError:  # another program made the descriptor non-blocking
                     select.select([], [self._descriptor], [])
-        except (OSError, ValueError):  # nobody reads any more, or the stream is closed: counted
+        except (OSError, ValueError):  # broken pipe or closed stream; the caller counts the lost lines
             return False
         return True

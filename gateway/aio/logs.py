@@ -1,4 +1,4 @@
-"""Log lines: for people on a terminal, entries with fields in journald, JSON where nothing else is known."""
+"""Log setup and formats: text for terminals, structured entries for journald, and JSON as a fallback."""
 
 from __future__ import annotations
 
@@ -21,14 +21,16 @@ _RESET: Final = "\x1b[0m"
 
 
 def set_up_logs(*, level: str = "INFO", stream: TextIO | None = None, journald: str = SOCKET) -> None:
-    """Send all logs to `stream` (standard error), or to journald where that is what the stream goes to."""
+    """Send all logs to `stream` (default: standard error), or natively to journald if the stream is connected
+    to it.
+    """
     root = logging.getLogger()
     root.handlers[:] = [_handler(stream or sys.stderr, journald)]
     root.setLevel(level)
 
 
 def log_levels() -> Iterator[Level]:
-    """How full the queue of log lines is; there is none before journald, only lines that it did not take."""
+    """Yield the level of the log queue. With journald there is no queue, only a count of dropped lines."""
     for handler in logging.getLogger().handlers:
         if isinstance(handler, LineWriter):
             yield handler.level_now()
@@ -43,28 +45,28 @@ def _handler(stream: TextIO, journald: str) -> logging.Handler:
     lines = LineWriter(stream)
     try:
         is_collected = is_journal(stream.fileno())
-    except (OSError, ValueError):  # no file behind it
+    except (OSError, ValueError):  # the stream has no file descriptor
         is_collected = False
     if not is_collected:
         lines.setFormatter(TerminalLines(has_colour=stream.isatty() and "NO_COLOR" not in os.environ))
         return lines
     try:
         return JournalHandler(words=words, facts=fields_of, address=journald)
-    except OSError:  # collected, but its socket is out of reach, in a container for one
+    except OSError:  # journald collects the stream but its socket is unreachable, for example in a container
         lines.setFormatter(JsonLines())
         return lines
 
 
 def fields_of(record: logging.LogRecord) -> dict[str, Any]:
-    """What was given as `extra`."""
+    """Return the fields that were passed to the logger as `extra`."""
     return {key: value for key, value in vars(record).items() if key not in _STANDARD}
 
 
 class JsonLines(logging.Formatter):
-    """One object a line, behind the priority that sd-daemon(3) reads."""
+    """Formats each record as one line of JSON, prefixed with its sd-daemon(3) priority."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """`<6>{"level":…,"logger":…,"message":…, fields…}`; journald adds the time."""
+        """Return `<6>{"level":…,"logger":…,"message":…, fields…}`. journald adds the time."""
         out: dict[str, Any] = {"level": record.levelname.lower(), "logger": record.name}
         out["message"] = _safe(record.getMessage())
         out.update(
@@ -76,14 +78,14 @@ class JsonLines(logging.Formatter):
 
 
 class TerminalLines(logging.Formatter):
-    """`12:00:00.123 WARNING link is down, trying again until it is back  link=plc address=…`."""
+    """Formats records for a terminal: `12:00:00.123 WARNING message  link=plc address=…`."""
 
     def __init__(self, *, has_colour: bool) -> None:
         super().__init__()
         self._has_colour = has_colour
 
     def format(self, record: logging.LogRecord) -> str:
-        """Time of day, level, message, then the facts."""
+        """Return a line with the time of day, level, message and extra fields."""
         moment = datetime.datetime.fromtimestamp(record.created, tz=datetime.UTC).astimezone()
         time = f"{moment:%H:%M:%S}.{moment.microsecond // 1000:03}"
         level = f"{record.levelname:<7}"
@@ -100,7 +102,7 @@ class TerminalLines(logging.Formatter):
 
 
 def words(record: logging.LogRecord) -> str:
-    """The line without time and level, which journald shows itself."""
+    """Format a record without its time and level, which journald shows itself."""
     text = "  ".join(part for part in (record.getMessage(), _facts(record)) if part)
     if record.exc_info:
         text += "\n" + logging.Formatter().formatException(record.exc_info)

@@ -13,14 +13,14 @@ from gateway.aio.backports import correct_asyncio
 T = TypeVar("T")
 
 SWITCH_INTERVAL_S: Final = 0.0001
-"""How long the loop keeps the interpreter from a thread that came back from the disk.
+"""The GIL switch interval: how long the event loop can keep a worker thread waiting after its disk I/O.
 
-Python's 5 ms would be paid several times by a command that waits for its audit line while the loop is busy.
+With Python's default of 5 ms, a command waiting for its audit record would pay that several times under load.
 """
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
-    """What makes the loop."""
+    """Return the function that creates the event loop: uvloop's if installed, else asyncio's."""
     try:
         import uvloop
     except ImportError:
@@ -29,9 +29,9 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
 
 
 def _report(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Log what nobody handled, except the end of a TLS handshake that was given up as it began.
+    """Log unhandled exceptions, except the error of a TLS handshake that was aborted as it started.
 
-    uvloop leaves that in a future of its own. Whoever gave up has said why.
+    uvloop leaves that error in an internal future, and the code that aborted has already reported the reason.
     """
     error = context.get("exception")
     if type(context.get("future")) is asyncio.Future and isinstance(error, OSError):
@@ -42,7 +42,7 @@ def _report(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
 
 
 def run(main: Coroutine[Any, Any, T]) -> T:
-    """Run `main` to its end on the fastest loop there is."""
+    """Run `main` to completion on the fastest available event loop."""
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     correct_asyncio()
     with asyncio.Runner(loop_factory=loop_factory()) as runner:

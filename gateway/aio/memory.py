@@ -1,4 +1,4 @@
-"""How much memory the machine has left, and giving back what we need no more."""
+"""Reports available system memory and controls when freed memory is returned to the operating system."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _M_MMAP_THRESHOLD: Final = -3
 
 
 def available_bytes(path: Path = _MEMINFO) -> int | None:
-    """What can be had without swapping, proc(5); None where the system does not say."""
+    """Return the memory available without swapping (proc(5)), or None if it is unknown."""
     try:
         text = path.read_text(encoding="ascii")
     except (OSError, ValueError):
@@ -26,16 +26,16 @@ def available_bytes(path: Path = _MEMINFO) -> int | None:
 
 
 def give_back() -> None:
-    """Free memory goes back to the system where the C library can do that: glibc, malloc_trim(3)."""
+    """Return free heap memory to the operating system with glibc's malloc_trim(3), if available."""
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is not None:
         trim(ctypes.c_size_t(0))
 
 
 def keep_blocks(bytes_max: int) -> None:
-    """Use freed blocks of up to this size again instead of giving them back at once: glibc, mallopt(3).
+    """Make glibc reuse freed blocks of up to this size instead of returning them at once (mallopt(3)).
 
-    For a process through which megabytes stream: else each of them costs hundreds of page faults.
+    Otherwise each megabyte that streams through the process costs hundreds of page faults.
     """
     adjust = getattr(ctypes.CDLL(None), "mallopt", None)
     if adjust is not None:

@@ -1,4 +1,4 @@
-"""Names of hosts, looked up so that a name server that does not answer holds up nobody else."""
+"""Host name resolution in which an unresponsive DNS server blocks nothing else."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from gateway.aio.blocking_call import BlockingCall
 
 
 class Lookup:
-    """The addresses of one host. One look-up at a time, on a thread of its own, which no stop waits for."""
+    """Resolves one host name, one lookup at a time, in a daemon thread that does not delay shutdown."""
 
     def __init__(self, host: str, port: int) -> None:
         self._host: Final = host
@@ -20,22 +20,22 @@ class Lookup:
 
     @property
     def is_under_way(self) -> bool:
-        """Whether the name server has not answered yet."""
+        """Whether a lookup is in progress."""
         return self._asking.is_under_way
 
     async def addresses(self) -> list[str]:
-        """What to connect to, the preferred one first. Raises `OSError`, `socket.gaierror` above all.
+        """Return the host's addresses, preferred first. Raises `OSError`, usually `socket.gaierror`.
 
-        A cancelled wait leaves the look-up under way: the next call gets its answer.
+        Cancelling the wait leaves the lookup running, and the next call gets its result.
         """
         return [self._host] if self._is_address else await self._asking.result()
 
     def _look_up(self) -> list[str]:
         try:
-            found = socket.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
+            address_infos = socket.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
         except UnicodeError as error:
             raise OSError(f"{self._host!r} cannot be the name of a host: {error}") from None
-        return list(dict.fromkeys(str(address[0]) for *_, address in found))
+        return list(dict.fromkeys(str(address[0]) for *_, address in address_infos))
 
 
 def _is_address(host: str) -> bool:

@@ -1,4 +1,4 @@
-"""A thread for calls that may hang, such as those to a file server: its owner never waits for its end."""
+"""A daemon thread for calls that may hang, such as those to a file server. Its owner never joins it."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ T = TypeVar("T")
 
 
 class PatientThread:
-    """One call after the other. The thread begins with the first one.
+    """Runs calls sequentially in one thread, which starts with the first call.
 
-    Unlike a `Worker` it holds up neither `close` nor the end of the process, and unlike a `BlockingCall` it
-    costs no new thread for each call.
+    Unlike a `Worker`, it blocks neither `close` nor process exit. Unlike a `BlockingCall`, it does not create
+    a thread for each call.
     """
 
     def __init__(self, name: str) -> None:
@@ -25,39 +25,43 @@ class PatientThread:
         self.waiting = 0  # calls that have not returned
 
     async def run(self, work: Callable[[], T]) -> T:
-        """The result of `work()`, or what it raises. A cancelled wait leaves the call under way."""
-        loop = asyncio.get_running_loop()
-        answer: asyncio.Future[T] = loop.create_future()
+        """Run `work()` in the thread and return its result or raise its exception.
 
-        def settle(result: T | None, error: BaseException | None) -> None:
+        Cancelling the wait does not stop it.
+        """
+        loop = asyncio.get_running_loop()
+        future: asyncio.Future[T] = loop.create_future()
+
+        def complete(result: T | None, error: BaseException | None) -> None:
             self.waiting -= 1
-            if answer.cancelled():
+            if future.cancelled():
                 return
             if error is not None:
-                answer.set_exception(error)
+                future.set_exception(error)
             else:
-                answer.set_result(result)  # type: ignore[arg-type]  # with no error it is what the call returned
+                # without an error, `result` is the call's return value
+                future.set_result(result)  # type: ignore[arg-type]
 
         def call() -> None:
-            result, fault = None, None
+            result, exception = None, None
             try:
                 result = work()
             except Exception as error:  # noqa: BLE001 - raised where the result is awaited
-                fault = error
+                exception = error
             try:
-                loop.call_soon_threadsafe(settle, result, fault)
+                loop.call_soon_threadsafe(complete, result, exception)
             except RuntimeError:
-                pass  # the loop is closed: nobody waits any more
+                pass  # the loop is closed, so nothing awaits the result
 
         if self._thread is None:
             self._thread = threading.Thread(target=self._work, name=self._name, daemon=True)
             self._thread.start()
         self.waiting += 1
         self._calls.put(call)
-        return await answer
+        return await future
 
     def close(self) -> None:
-        """The thread ends once its call returns."""
+        """Ask the thread to exit after the queued calls, without waiting for it."""
         self._calls.put(None)
 
     def _work(self) -> None:

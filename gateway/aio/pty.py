@@ -1,4 +1,4 @@
-"""One end of a pseudo-terminal: a serial line without a wire, for whoever opens its other end by name."""
+"""A pseudo-terminal that acts as a virtual serial line. Another program opens the slave end by name."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ from gateway.core.clock import Clock
 
 
 class PtyOpener:
-    """Makes a pair and speaks on one end; `name` is the other. The pair stays over connections.
+    """Creates a pseudo-terminal and uses its master end; `name` is the slave's path.
 
-    Its other end is held open, too: who opens and closes it is not seen as a line that went away.
+    The pair outlives connections.
+
+    The slave end is kept open too, so that a client closing it does not look like a hang-up.
     """
 
     def __init__(self, *, clock: Clock, character_ns: int) -> None:
-        """Raises `OSError` where the system has none left."""
+        """Create the pseudo-terminal. Raises `OSError` if none is available."""
         self._mine, self._other = os.openpty()
         tty.setraw(self._other)
         os.set_blocking(self._mine, False)
@@ -30,16 +32,16 @@ class PtyOpener:
 
     @property
     def address(self) -> str:
-        """The name of the other end."""
+        """The path of the slave end."""
         return self.name
 
     @property
     def awaited(self) -> str:
-        """Nothing: it is there."""
+        """The noun for timeout messages. `open` never actually waits."""
         return "pseudo-terminal"
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
-        """Speak on our end; one at a time."""
+        """Return a pump on the master end. Only one may be active at a time."""
         pump = new_pump()
         SerialTransport(
             os.dup(self._mine),
@@ -52,9 +54,9 @@ class PtyOpener:
         return pump
 
     def release(self) -> None:
-        """Nothing is under way."""
+        """Do nothing: this opener has no background work."""
 
     def close(self) -> None:
-        """Both ends are gone."""
+        """Close both ends of the pseudo-terminal."""
         os.close(self._mine)
         os.close(self._other)

@@ -22,8 +22,9 @@ from gateway.core.clock import Clock
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.session import Session
 
-_PIECE_BYTES: Final = 8192  # of a larger read that the session gets at once
-_WRITE_HIGH_BYTES: Final = 256 * 1024  # above it the session keeps what it has
+_PIECE_BYTES: Final = 8192  # a larger read is passed to the session in chunks of this size
+# high-water mark of the write buffer; above it, data stays queued in the session
+_WRITE_HIGH_BYTES: Final = 256 * 1024
 UNSENT: Final = Bound(
     noun="link_unsent",
     unit="bytes",
@@ -34,17 +35,18 @@ UNSENT: Final = Bound(
 )
 CLOSED_BY_PEER: Final = "closed by peer"
 _DRAIN_LOOK_S: Final = 0.002
-_DRAIN_LOOK_S_MAX: Final = 0.05  # on a slow line, where something is always left
-_UNACKNOWLEDGED_MS: Final = 20_000  # TCP_USER_TIMEOUT, tcp(7): a peer that vanished without a word is noticed
+_DRAIN_LOOK_S_MAX: Final = 0.05  # longest drain poll interval, for slow links whose buffer is never empty
+# TCP_USER_TIMEOUT, tcp(7): detects a peer that disappeared without closing
+_UNACKNOWLEDGED_MS: Final = 20_000
 _TAKES_SLOWLY_MS: Final = (
-    600_000  # the same for sessions with `moved`: tcp(7) also ends links to slow readers
+    600_000  # longer timeout for sessions with `moved`, since TCP_USER_TIMEOUT also disconnects slow readers
 )
-_UNSENT_MAX_BYTES: Final = 16_384  # that the kernel takes and cannot send yet: nothing overtakes them
+_UNSENT_MAX_BYTES: Final = 16_384  # limit on unsent data in the kernel, which urgent messages cannot overtake
 _TCP_NOTSENT_LOWAT: Final = 25  # linux/tcp.h; Python has no name for it
 
 
 class Owner(Protocol):
-    """Who owns a session: told of the link's fate and of what the session understood."""
+    """The owner of a session. It receives link state changes and the session's events."""
 
     @property
     def session(self) -> Session[Any]:
@@ -52,19 +54,22 @@ class Owner(Protocol):
         ...
 
     def link_up(self) -> None:
-        """The link is open; nothing was sent yet."""
+        """Handle the opening of the link, before anything is sent."""
         ...
 
     def link_events(self, events: list[Any]) -> None:
-        """What came in, in order. May ask the session for more; what it queued goes out right after."""
+        """Handle the session's events, in order.
+
+        Anything queued on the session here is sent right afterwards.
+        """
         ...
 
     def link_closing(self) -> None:
-        """We are about to close the link: the last chance to queue a farewell."""
+        """Queue any final message before the gateway closes the link."""
         ...
 
     def link_down(self, reason: str) -> None:
-        """The link is gone; the events of `session.lost` follow."""
+        """Handle the loss of the link. The events of `session.lost` follow."""
         ...
 
 
@@ -76,22 +81,23 @@ class Traffic:
     def __init__(self) -> None:
         self.bytes_received = 0
         self.bytes_sent = 0
-        self.ip_bytes = 0  # of connections that are over: see `ip_bytes.py`
+        self.ip_bytes = 0  # total of closed connections: see `ip_bytes.py`
         self.connects = 0
         self.losses = 0
         self.protocol_errors = 0
 
 
 def unsent_level(pump: Pump | None) -> Level:
-    """Of a link that may be closed."""
+    """Return the send buffer's depth and limit. `pump` is None for a closed link."""
     return UNSENT.at(0 if pump is None else pump.unsent_bytes, _WRITE_HIGH_BYTES)
 
 
 class Pump(asyncio.Protocol):
-    """One connection's life: from `connection_made` to `connection_lost`.
+    """Drives a session over one connection, from `connection_made` to `connection_lost`.
 
-    What the owner or the session raises, other than `RemoteProtocolError`, ends the link and is left in
-    `error`: whoever awaits `lost` raises it, so that a fault shows and does not leave a link half alive.
+    An exception from the owner or the session, other than `RemoteProtocolError`, closes the link and is
+    stored in `error`. The task that awaits `lost` re-raises it, so that a bug is visible and leaves no
+    half-working link.
     """
 
     def __init__(
@@ -105,18 +111,21 @@ class Pump(asyncio.Protocol):
         heard: Callable[[], None] | None = None,
         ending: Callable[[str], None] = lambda _reason: None,
     ) -> None:
-        """`made` is called before the owner hears of the open link, `heard` with the first bytes.
+        """Create a pump.
 
-        `ending` is called with the reason before the owner hears of the loss.
+        `made` is called before the owner's `link_up`, and `heard` when the first bytes arrive.
+
+        `ending` is called with the reason before the owner's `link_down`.
         """
         self.lost: asyncio.Future[str] = loop.create_future()
         self.error: Exception | None = None
         self._owner = owner
         self._session = owner.session
         self._is_drain_looked_for = not getattr(owner.session, "ignores_sent", False)
-        # `moved(now_ns)` of a session that watches over its peer itself: what it sent is still on its way
+        # Optional `moved(now_ns)`: tells a session with its own liveness check that its data is still being
+        # delivered.
         self._moved: Callable[[int], None] | None = getattr(owner.session, "moved", None)
-        self._taken_bytes = 0  # by the peer, when last looked at
+        self._taken_bytes = 0  # bytes acknowledged by the peer at the last check
         self._clock = clock
         self._loop = loop
         self._traffic = traffic
@@ -128,31 +137,31 @@ class Pump(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._is_datagram = False
         self._drain_wait_s: Callable[[], float] = self._buffer_wait_s
-        self._socket: socket.socket | None = None  # the same one as the transport's, for its options
+        self._socket: socket.socket | None = None  # a duplicate of the transport's socket, for socket options
         self._is_paused = False
         self._is_wake_due = False
         self._is_drain_due = False
         self._drain_look_s = _DRAIN_LOOK_S
         self._is_gathering = False
-        self._is_held = False  # by `pause_reading`
-        self._backlog = b""  # read, and left for the next turn of the loop
-        self._spent_ns = 0  # on large reads, since other callbacks last had their turn
+        self._is_held = False  # set by `pause_reading`
+        self._backlog = b""  # received data deferred to the next event loop iteration
+        self._spent_ns = 0  # time spent on large reads since the last yield to the event loop
         self._reason = ""
 
-    # What the owner calls
+    # Methods for the owner
 
     def wake(self) -> None:
-        """The session has something to send: do so in this turn of the loop, once for all callers."""
+        """Schedule one flush of the session's queued data, however often this is called before it runs."""
         if not self._is_wake_due:
             self._is_wake_due = True
             self._loop.call_soon(self._on_wake)
 
     def flush(self) -> None:
-        """As `wake`, at once: for what cannot wait for the other work of this turn."""
+        """Send the session's queued data immediately, unlike `wake`."""
         self._flush()
 
     def gather(self, for_s: float) -> None:
-        """Read nothing for so long: what comes in many small pieces is then understood as one."""
+        """Pause reading for `for_s` seconds, so that many small chunks are processed together."""
         transport = self._transport
         if transport is not None and not self._is_gathering and not self._reason:
             self._is_gathering = True
@@ -161,14 +170,14 @@ class Pump(asyncio.Protocol):
             self._loop.call_later(for_s, self._read_on)
 
     def pause_reading(self) -> None:
-        """Read nothing until `resume_reading`: the peer sends more than its owner can take now."""
+        """Stop reading until `resume_reading`, to apply backpressure to the peer."""
         if self._transport is not None and not self._is_held and not self._reason:
             self._is_held = True
             if not self._is_gathering and not self._backlog:
                 self._transport.pause_reading()
 
     def resume_reading(self) -> None:
-        """Read on."""
+        """Resume reading after `pause_reading`."""
         if self._is_held:
             self._is_held = False
             if not self._is_gathering:
@@ -181,12 +190,12 @@ class Pump(asyncio.Protocol):
             self._transport.abort()
 
     def abandon(self, reason: str) -> None:
-        """The attempt to connect was given up: what is open is closed, what is not never will be."""
+        """Abandon a connection attempt: close the connection if it is open, and reject it if it opens later."""
         self.drop(reason)
-        self.connection_lost(None)  # uvloop does not say so where the link was made just now
+        self.connection_lost(None)  # uvloop does not call this for a connection that was only just made
 
     async def close(self, reason: str, *, timeout_s: float) -> None:
-        """Send what the session still queued, then close; abort when the peer takes it too slowly."""
+        """Flush the session's queued data and close. Abort if that takes longer than `timeout_s`."""
         if self._transport is None:
             return
         self._owner.link_closing()
@@ -199,7 +208,8 @@ class Pump(asyncio.Protocol):
                 await asyncio.wait([self.lost], timeout=timeout_s)
             finally:
                 transport.abort()
-            await asyncio.wait([self.lost], timeout=timeout_s)  # the owner is told before this returns
+            # so that the owner is notified before this returns
+            await asyncio.wait([self.lost], timeout=timeout_s)
 
     @property
     def has_valid_input(self) -> bool:
@@ -215,30 +225,31 @@ class Pump(asyncio.Protocol):
 
     @property
     def unsent_bytes(self) -> int:
-        """Given to the transport and not taken yet."""
+        """The number of bytes in the transport's write buffer."""
         return 0 if self._transport is None else self._transport.get_write_buffer_size()
 
     @property
     def ip_bytes(self) -> int:
-        """Of this connection so far."""
+        """The size of all IP packets of this connection so far."""
         return 0 if self._socket is None else ip_bytes(self._socket)
 
     # asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The link is open."""
+        """Set up the new connection, notify the owner and send any queued data."""
         assert isinstance(transport, asyncio.Transport) or hasattr(transport, "write")
         if self._reason:  # dropped while it was being made
             transport.abort()  # type: ignore[attr-defined]  # uvloop's transports only duck-type
             return
-        self._transport = transport  # type: ignore[assignment]  # as above
-        self._transport.set_write_buffer_limits(high=_WRITE_HIGH_BYTES, low=_WRITE_HIGH_BYTES // 4)  # type: ignore[union-attr]  # as above
+        self._transport = transport  # type: ignore[assignment]  # uvloop's transports only duck-type
+        # uvloop's transports only duck-type
+        self._transport.set_write_buffer_limits(high=_WRITE_HIGH_BYTES, low=_WRITE_HIGH_BYTES // 4)  # type: ignore[union-attr]
         _notice_silence(transport, _UNACKNOWLEDGED_MS if self._moved is None else _TAKES_SLOWLY_MS)
         if self._moved is not None:
             _limit_unsent(transport)
-        plain = transport.get_extra_info("socket")
-        if plain is not None:
-            self._socket = socket.socket(fileno=os.dup(plain.fileno()))
+        transport_socket = transport.get_extra_info("socket")
+        if transport_socket is not None:
+            self._socket = socket.socket(fileno=os.dup(transport_socket.fileno()))
         self._is_datagram = bool(transport.get_extra_info("is_datagram"))
         self._drain_wait_s = transport.get_extra_info("drain_wait_s") or self._buffer_wait_s
         self._traffic.connects += 1
@@ -246,11 +257,11 @@ class Pump(asyncio.Protocol):
             self._made(self)
             self._owner.link_up()
             self._flush()
-        except Exception as error:  # noqa: BLE001 - raised where the link is kept
+        except Exception as error:  # noqa: BLE001 - re-raised by the task that awaits `lost`
             self._crash(error)
 
     def data_received(self, data: bytes) -> None:
-        """Bytes came in."""
+        """Pass received bytes to the session, in chunks if there are many."""
         self._traffic.bytes_received += len(data)
         if self._backlog:  # TLS may deliver what it has decrypted although reading is paused
             self._backlog += data
@@ -260,7 +271,10 @@ class Pump(asyncio.Protocol):
             self._receive_in_pieces(data)
 
     def _receive_in_pieces(self, data: bytes) -> None:
-        """Pass a large read on for one time slice: it may hold tens of thousands of small messages."""
+        """Process a large read in chunks for one time slice.
+
+        It may contain tens of thousands of small messages.
+        """
         last_ns = self._clock.monotonic_ns()
         for start in range(0, len(data), _PIECE_BYTES):
             if self._transport is None or self._reason:
@@ -294,34 +308,35 @@ class Pump(asyncio.Protocol):
         except RemoteProtocolError as error:
             self._traffic.protocol_errors += 1
             self.drop(str(error))
-        except Exception as error:  # noqa: BLE001 - raised where the link is kept
+        except Exception as error:  # noqa: BLE001 - re-raised by the task that awaits `lost`
             self._crash(error)
 
     def eof_received(self) -> bool:
-        """The peer closed its side: so do we, unless the owner still has answers for it."""
+        """Close the connection after the peer's half-close, unless the owner still has responses to send."""
         backlog, self._backlog = self._backlog, b""
         if backlog and not self._reason:  # TLS reports the end although reading is paused
             self._receive(backlog)
         answers_last: Callable[[], bool] | None = getattr(self._owner, "link_half_closed", None)
         transport = self._transport
         if answers_last is not None and transport is not None and not self._reason:
-            is_tls = transport.get_extra_info("ssl_object") is not None  # which ends on both sides at once
+            # TLS does not support half-close here
+            is_tls = transport.get_extra_info("ssl_object") is not None
             if answers_last() and not is_tls:
                 return True
         self._reason = self._reason or CLOSED_BY_PEER
         return False
 
     def pause_writing(self) -> None:
-        """The peer takes less than we send."""
+        """Stop taking data from the session while the write buffer is full."""
         self._is_paused = True
 
     def resume_writing(self) -> None:
-        """The peer caught up."""
+        """Resume sending after the write buffer has drained."""
         self._is_paused = False
         self._on_wake()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The link is gone."""
+        """Clean up, notify the owner and resolve `lost` with the reason."""
         self._backlog = b""
         self._alarm.cancel()
         if self._socket is not None:
@@ -329,7 +344,7 @@ class Pump(asyncio.Protocol):
             self._socket.close()
             self._socket = None
         reason = self._reason or (explain(exc) if exc else "closed")
-        if self._transport is not None:  # else the owner never heard of it
+        if self._transport is not None:  # otherwise the owner was never notified of this connection
             self._transport = None
             self._traffic.losses += 1
             self._ending(reason)
@@ -337,7 +352,7 @@ class Pump(asyncio.Protocol):
         if not self.lost.done():
             self.lost.set_result(reason)
 
-    # Inside
+    # Internal methods
 
     def _read_on(self) -> None:
         self._is_gathering = False
@@ -353,24 +368,24 @@ class Pump(asyncio.Protocol):
                 events = self._session.lost(self._clock.monotonic_ns())
                 if events:
                     self._owner.link_events(events)
-        except Exception as error:  # noqa: BLE001 - raised where the link is kept
+        except Exception as error:  # noqa: BLE001 - re-raised by the task that awaits `lost`
             self._crash(error)
 
     def _crash(self, error: Exception) -> None:
-        """A fault of ours: end the link, for what the owner knows of it is no longer sure."""
+        """Record an internal error and close the link, since the owner's state may be inconsistent."""
         self.error = self.error or error
         self.drop(f"a fault of the gateway itself: {type(error).__name__}: {error}")
 
     def _on_wake(self) -> None:
         try:
             self._flush()
-        except Exception as error:  # noqa: BLE001 - raised where the link is kept
+        except Exception as error:  # noqa: BLE001 - re-raised by the task that awaits `lost`
             self._crash(error)
 
     def _flush(self) -> None:
         self._is_wake_due = False
         transport = self._transport
-        if transport is None or self._reason:  # it ends: nothing that goes out now would arrive
+        if transport is None or self._reason:  # the connection is closing, so nothing sent now would arrive
             return
         if not self._is_paused and not self._reason:  # once it is closing, nothing counts as sent any more
             chunks = self._session.to_send(self._clock.monotonic_ns())
@@ -386,7 +401,8 @@ class Pump(asyncio.Protocol):
                 if self._is_drain_looked_for and not self._is_drain_due:
                     self._is_drain_due = True
                     self._loop.call_soon(self._look_drained)
-        self._alarm.set(self._session.deadline_ns())  # also of a peer that takes nothing
+        # also while writing is paused, so that a stalled peer times out
+        self._alarm.set(self._session.deadline_ns())
 
     def _look_drained(self) -> None:
         transport = self._transport
@@ -402,7 +418,7 @@ class Pump(asyncio.Protocol):
             if events:
                 self._owner.link_events(events)
                 self._flush()
-        except Exception as error:  # noqa: BLE001 - raised where the link is kept
+        except Exception as error:  # noqa: BLE001 - re-raised by the task that awaits `lost`
             self._crash(error)
 
     def _buffer_wait_s(self) -> float:
@@ -413,7 +429,7 @@ class Pump(asyncio.Protocol):
         return wait_s
 
     def _has_moved(self) -> bool:
-        """Whether the peer took something since this was asked last, and has more to take."""
+        """Return whether the peer has acknowledged data since the last call and more is outstanding."""
         left_bytes = self.unsent_bytes
         if self._socket is not None:  # SIOCOUTQ, tcp(7): what the peer has not acknowledged
             queued = fcntl.ioctl(self._socket, termios.TIOCOUTQ, b"\0\0\0\0")
@@ -434,7 +450,7 @@ class Pump(asyncio.Protocol):
         except RemoteProtocolError as error:
             self._traffic.protocol_errors += 1
             self.drop(str(error))
-        except Exception as error:  # noqa: BLE001 - raised where the link is kept
+        except Exception as error:  # noqa: BLE001 - re-raised by the task that awaits `lost`
             self._crash(error)
 
 
@@ -446,7 +462,9 @@ def _notice_silence(transport: asyncio.BaseTransport, unacknowledged_ms: int) ->
 
 
 def _limit_unsent(transport: asyncio.BaseTransport) -> None:
-    """What a slow line does not take yet stays here, where its owner sees it and may send something else."""
+    """Limit unsent data in the kernel, so that on a slow link the owner sees the backlog and can
+    reprioritise.
+    """
     peer = transport.get_extra_info("socket")
     if peer is not None and peer.family in {socket.AF_INET, socket.AF_INET6}:
         peer.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _UNSENT_MAX_BYTES)
@@ -479,7 +497,7 @@ _TLS_WORDS: Final[Mapping[str | None, str]] = MappingProxyType(
 
 
 def explain(error: BaseException) -> str:
-    """An operating system error in one line for people."""
+    """Return a one-line, human-readable description of a socket or TLS error."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"TLS certificate refused: {error.verify_message}"
     if isinstance(error, ssl.SSLError):

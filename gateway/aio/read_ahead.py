@@ -23,7 +23,7 @@ class ReadAheadBudget:
         self._total_bytes_max: Final = bytes_max + extra_bytes_max
         self._holders: Final[dict[Holder, int]] = {}  # oldest first
         self._complete: Final[set[Holder]] = set()  # these wait for storage, not for their senders
-        self._reading: set[Holder] = set()  # at the last review
+        self._reading: set[Holder] = set()  # holders that were allowed to read at the last review
         self._slow: Final[set[Holder]] = set()
 
     @property
@@ -44,7 +44,7 @@ class ReadAheadBudget:
             self._slow.discard(holder)
 
     def release(self, holder: Holder) -> None:
-        """Forget what a connection holds, and let the others continue."""
+        """Release a connection's share of the budget and wake the other holders."""
         if holder in self._holders:
             self.held_bytes -= self._holders.pop(holder)
             for group in (self._complete, self._reading, self._slow):

@@ -16,9 +16,9 @@ class RenewableContext(ssl.SSLContext):
     current: ssl.SSLContext
 
     def wrap_bio(self, *args: Any, **kwargs: Any) -> ssl.SSLObject:
-        """As `ssl.SSLContext.wrap_bio`, which event loops call."""
+        """Delegate `wrap_bio`, which event loops call, to the current context."""
         return self.current.wrap_bio(*args, **kwargs)
 
     def wrap_socket(self, *args: Any, **kwargs: Any) -> ssl.SSLSocket:
-        """As `ssl.SSLContext.wrap_socket`."""
+        """Delegate `wrap_socket` to the current context."""
         return self.current.wrap_socket(*args, **kwargs)

@@ -34,12 +34,12 @@ class Rs485(msgspec.Struct, frozen=True, kw_only=True):
     rts_on_send: bool = True  # level of RTS while sending; the other one while not
     delay_before_ms: int = 0  # between RTS and the first bit
     delay_after_ms: int = 0  # between the last bit and RTS
-    receive_during_send: bool = False  # our own bytes come back: the session must expect the echo
+    receive_during_send: bool = False  # sent bytes are received back, so the session must expect the echo
     terminate: bool = False  # the port's own termination resistor
 
 
 def make_rs485(mode: Rs485Mode | None) -> Rs485 | None:
-    """What the kernel is told; None where it shall not control the direction."""
+    """Convert the configuration to kernel settings; None if the kernel should not control the direction."""
     if mode is None:
         return None
     return Rs485(
@@ -55,13 +55,13 @@ def _ioctl(fd: int, request: int, argument: bytes) -> bytes:
     return fcntl.ioctl(fd, request, argument)
 
 
-def apply(fd: int, wanted: Rs485, *, ioctl: Ioctl = _ioctl) -> None:
+def apply(fd: int, settings: Rs485, *, ioctl: Ioctl = _ioctl) -> None:
     """Turn RS-485 mode on. Raises `OSError` where the port's driver has none, or ignores a part of it."""
     try:
         before = _STRUCT.unpack(ioctl(fd, TIOCGRS485, bytes(_STRUCT.size)))
-        flags = before[0] & ~_OURS | _flags(wanted)
-        asked = _STRUCT.pack(flags, wanted.delay_before_ms, wanted.delay_after_ms, *before[3:])
-        ioctl(fd, TIOCSRS485, asked)
+        flags = before[0] & ~_OURS | _flags(settings)
+        request = _STRUCT.pack(flags, settings.delay_before_ms, settings.delay_after_ms, *before[3:])
+        ioctl(fd, TIOCSRS485, request)
         after = _STRUCT.unpack(ioctl(fd, TIOCGRS485, bytes(_STRUCT.size)))
     except OSError as error:
         if error.errno in {errno.ENOTTY, errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP}:
@@ -70,23 +70,23 @@ def apply(fd: int, wanted: Rs485, *, ioctl: Ioctl = _ioctl) -> None:
                 "direction itself, as most USB adapters do"
             ) from None
         raise
-    ignored = [name for name, value in _settings(after).items() if value != getattr(wanted, name)]
+    ignored = [name for name, value in _settings(after).items() if value != getattr(settings, name)]
     if ignored:
-        is_, them = ("is", "it") if len(ignored) == 1 else ("are", "them")
+        is_, pronoun = ("is", "it") if len(ignored) == 1 else ("are", "them")
         raise OSError(
-            f"rs485: {', '.join(ignored)} {is_} not done by the driver of this port: leave {them} out"
+            f"rs485: {', '.join(ignored)} {is_} not done by the driver of this port: leave {pronoun} out"
         )
 
 
-def _flags(wanted: Rs485) -> int:
-    rts = _RTS_ON_SEND if wanted.rts_on_send else _RTS_AFTER_SEND
-    echo = _RX_DURING_TX if wanted.receive_during_send else 0
-    return _ENABLED | rts | echo | (_TERMINATE_BUS if wanted.terminate else 0)
+def _flags(settings: Rs485) -> int:
+    rts = _RTS_ON_SEND if settings.rts_on_send else _RTS_AFTER_SEND
+    echo = _RX_DURING_TX if settings.receive_during_send else 0
+    return _ENABLED | rts | echo | (_TERMINATE_BUS if settings.terminate else 0)
 
 
-def _settings(found: tuple[int, ...]) -> dict[str, object]:
-    """What the kernel says it does, in our words."""
-    flags, before_ms, after_ms = found[:3]
+def _settings(fields: tuple[int, ...]) -> dict[str, object]:
+    """Decode the kernel's `serial_rs485` fields into a dict keyed by the attributes of `Rs485`."""
+    flags, before_ms, after_ms = fields[:3]
     return {
         "rts_on_send": bool(flags & _RTS_ON_SEND),
         "delay_before_ms": before_ms,

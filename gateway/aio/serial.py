@@ -1,4 +1,4 @@
-"""Opens a serial port, beside the loop, and says what is wrong with it in words."""
+"""Opens serial ports in a background thread and reports failures with actionable messages."""
 
 from __future__ import annotations
 
@@ -29,24 +29,28 @@ from gateway.core.line import SerialLine
 
 BY_ID: Final = Path("/dev/serial/by-id")
 PORTS_SHOWN_MAX: Final = 8
-_BAUD_TOLERANCE: Final = 0.03  # half a bit in a character of 11 bits is 4.5 %; the other end has its share
+# half a bit in an 11-bit character is 4.5 %, which must also cover the peer's error
+_BAUD_TOLERANCE: Final = 0.03
 _TCGETS2: Final = 0x802C542A  # asm-generic/ioctls.h with struct termios2 of 44 bytes
 _CMSPAR: Final = 0o10000000000  # asm-generic/termbits.h: mark and space parity
 _TERMIOS2: Final = struct.Struct("=4I20sII")  # iflag, oflag, cflag, lflag, line and cc, ispeed, ospeed
 
-# The last closing of each device, by any link of this process: who opens it next waits for that.
+# The thread that last closed each device in this process. The next open waits for it.
 _closings: Final[dict[str, threading.Thread]] = {}
 
 
 class SerialOpener:
-    """One serial port. What can block (a modem line, an adapter that is being unplugged) blocks a thread.
+    """Opens one serial port. Calls that can block (modem lines, an adapter being unplugged) run in a thread.
 
-    The port is ours alone while it is open: flock(2) and TIOCEXCL. Opened with VMIN 1, so that no bytes mean
-    a hang-up; in low-latency mode where the driver has one (FTDI adapters otherwise hold bytes for 16 ms).
+    The port is locked with flock(2) and TIOCEXCL. VMIN is 1, so that an empty read means a hang-up.
+    Low-latency mode is enabled if the driver has it; FTDI adapters otherwise buffer bytes for 16 ms.
     """
 
     def __init__(self, port: str, line: SerialLine, *, clock: Clock, rs485: Rs485 | None = None) -> None:
-        """`port`: a path, best one below /dev/serial/by-id, which stays the same over unplugging."""
+        """Store the settings.
+
+        `port` is a path, preferably in /dev/serial/by-id, which is stable across replugging.
+        """
         self._port: Final = port
         self._line: Final = line
         self._clock: Final = clock
@@ -55,16 +59,16 @@ class SerialOpener:
 
     @property
     def address(self) -> str:
-        """Port and settings."""
+        """The port's path and line settings, for display."""
         return f"{self._port} {self._line}"
 
     @property
     def awaited(self) -> str:
-        """The driver of the port."""
+        """What `open` waits for, for timeout messages: the port's kernel driver."""
         return f"end to the opening of {self._port}: its driver hangs"
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
-        """Open the port. Raises `OSError` in words."""
+        """Open the port. Raises `OSError` with a human-readable message."""
         port = await self._opening.result()
         pump = new_pump()
         lead_ms = self._rs485.delay_before_ms + self._rs485.delay_after_ms if self._rs485 else 0
@@ -80,10 +84,10 @@ class SerialOpener:
         return pump
 
     def release(self) -> None:
-        """A port that is still being opened is closed as soon as it is open."""
+        """Abandon an open in progress, and close the port as soon as it completes."""
         self._opening.forget(self._close)
 
-    # Beside the loop
+    # Blocking work, done in threads
 
     def _open_port(self) -> serial.Serial:
         device = os.path.realpath(self._port)
@@ -103,14 +107,16 @@ class SerialOpener:
         return port
 
     def _close(self, port: serial.Serial) -> None:
-        """Closing waits for what is still to be sent, 30 s by default (tty_ioctl(4)): dropped, and aside."""
+        """Discard unsent data and close the port in a thread, since closing can block for 30 s
+        (tty_ioctl(4)).
+        """
         closing = threading.Thread(target=_closed, args=(port,), name=f"close {self._port}", daemon=True)
         closing.start()
         _closings[str(port.port)] = closing
 
 
 def _opened(path: str, line: SerialLine) -> serial.Serial:
-    """The port, exclusive and raw. Raises `OSError`, `termios.error`, `ValueError`."""
+    """Open the port exclusively in raw mode. Raises `OSError`, `termios.error` or `ValueError`."""
     port = serial.Serial(
         port=path,
         baudrate=line.baud,
@@ -119,11 +125,12 @@ def _opened(path: str, line: SerialLine) -> serial.Serial:
         stopbits=line.stop_bits,
         timeout=0,
         exclusive=True,
-        inter_byte_timeout=0,  # pyserial's way to VMIN 1
+        inter_byte_timeout=0,  # makes pyserial set VMIN to 1
     )
     try:
         fcntl.ioctl(port.fileno(), termios.TIOCEXCL)
-        with contextlib.suppress(ValueError, OSError):  # drivers without that mode work as well, only later
+        # drivers without this mode still work, with more latency
+        with contextlib.suppress(ValueError, OSError):
             port.set_low_latency_mode(True)
     except BaseException:
         port.close()
@@ -138,24 +145,24 @@ def _closed(port: serial.Serial) -> None:
         lambda: fcntl.ioctl(fd, termios.TIOCNXCL),
         port.close,
     ):
-        with contextlib.suppress(OSError, termios.error):  # an unplugged adapter takes none of them
+        with contextlib.suppress(OSError, termios.error):  # all these calls fail on an unplugged adapter
             step()
 
 
 def _check_line(fd: int, line: SerialLine) -> None:
-    """A driver leaves out in silence what its hardware cannot, and says so when asked how the port is set.
+    """Read the line settings back, since drivers silently ignore those that the hardware does not support.
 
-    Raises `OSError` where that is not what was wanted.
+    Raises `OSError` if they differ from `line`.
     """
     try:
         _, _, flags, _, _, _, baud = _TERMIOS2.unpack(fcntl.ioctl(fd, _TCGETS2, bytes(_TERMIOS2.size)))
-    except OSError:  # a driver that does not say
+    except OSError:  # the driver does not report its settings
         return
     if abs(baud - line.baud) > line.baud * _BAUD_TOLERANCE:
         raise OSError(f"the port cannot do {line.baud} baud: it runs at {baud}")
-    found = _line_of(flags, line.baud)
-    if found != line:
-        raise OSError(f"the port cannot do {line}: its driver made it {found}")
+    actual = _line_of(flags, line.baud)
+    if actual != line:
+        raise OSError(f"the port cannot do {line}: its driver made it {actual}")
 
 
 def _line_of(flags: int, baud: int) -> SerialLine:
@@ -167,11 +174,11 @@ def _line_of(flags: int, baud: int) -> SerialLine:
     return SerialLine(baud, data_bits, parity, 2 if flags & termios.CSTOPB else 1)
 
 
-# What is wrong, in words
+# Error messages
 
 
 def explain(error: Exception, path: str, line: SerialLine) -> str:
-    """One line for people: what is wrong with the port, and what to do."""
+    """Return a one-line description of a port error and how to fix it."""
     number = _number(error)
     if number in {errno.ENOENT, errno.ENODEV, errno.ENXIO}:
         return f"no such port: {path} ({_ports()})"
@@ -191,7 +198,9 @@ def explain(error: Exception, path: str, line: SerialLine) -> str:
 
 
 def _number(error: BaseException | None) -> int | None:
-    """The system's number of the error; pyserial puts some into a text, with the real one behind it."""
+    """Return the errno of an exception or of its context, since pyserial wraps some errors in a plain
+    message.
+    """
     if error is None:
         return None
     first = error.args[0] if error.args else None
@@ -200,13 +209,13 @@ def _number(error: BaseException | None) -> int | None:
 
 def _ports() -> str:
     try:
-        found = sorted(str(path) for path in BY_ID.iterdir())
+        ports = sorted(str(path) for path in BY_ID.iterdir())
     except OSError:
-        found = []
-    if not found:
+        ports = []
+    if not ports:
         return f"{BY_ID} is empty: no USB adapter is plugged in"
-    more = f" and {len(found) - PORTS_SHOWN_MAX} more" if len(found) > PORTS_SHOWN_MAX else ""
-    return f"there is {', '.join(found[:PORTS_SHOWN_MAX])}{more}"
+    more = f" and {len(ports) - PORTS_SHOWN_MAX} more" if len(ports) > PORTS_SHOWN_MAX else ""
+    return f"there is {', '.join(ports[:PORTS_SHOWN_MAX])}{more}"
 
 
 def _forbidden(path: str) -> str:
@@ -247,7 +256,9 @@ def _name(look_up: Callable[[int], grp.struct_group | pwd.struct_passwd], number
 
 
 def _opened_as(descriptor: Path) -> str:
-    """The kernel's own word: no folder on the way is looked at, as one may hang."""
+    """Return the target of a /proc descriptor link without resolving it further, since a file system may
+    hang.
+    """
     try:
         return str(descriptor.readlink())
     except FileNotFoundError:  # closed meanwhile
@@ -255,19 +266,22 @@ def _opened_as(descriptor: Path) -> str:
 
 
 def _leads_to(descriptor: Path, target: str) -> bool:
-    """Whether it is that port. A container has pseudo-terminals of its own, under the same names."""
+    """Return whether a descriptor refers to the port.
+
+    Pseudo-terminals in a container can have the same names.
+    """
     if _opened_as(descriptor) != target:
         return False
     return not target.startswith("/dev/pts/") or descriptor.samefile(target)
 
 
 def _by_whom(path: str) -> str:
-    """The process that has the port open, where we may see it."""
+    """Return a phrase that names the process holding the port, if it is visible."""
     target = os.path.realpath(path)
     for process in Path("/proc").iterdir():
         if not process.name.isdigit():
             continue
-        with contextlib.suppress(OSError):  # not ours to see, or gone
+        with contextlib.suppress(OSError):  # permission denied, or the process has exited
             if any(_leads_to(fd, target) for fd in (process / "fd").iterdir()):
                 if int(process.name) == os.getpid():
                     return " by this gateway itself: another link leads to it by another name"

@@ -1,4 +1,6 @@
-"""A serial port in the loop: non-blocking reads and writes, and when the wire has drained."""
+"""An asyncio transport for serial ports: non-blocking reads and writes, and detection of the end of
+transmission.
+"""
 
 from __future__ import annotations
 
@@ -13,17 +15,20 @@ from typing import Any, Final
 
 from gateway.core.clock import Clock
 
-READ_BYTES_MAX: Final = 4096  # of one turn of the loop; as much as the kernel's line discipline holds
-_LOOK_S: Final = 0.002  # how soon to look again whether the kernel has taken what it was given
-STALL_NS: Final = 2_000_000_000  # bytes that are still here so long after they should have left: it hangs
+READ_BYTES_MAX: Final = 4096  # per event loop iteration; the size of the kernel's line discipline buffer
+_LOOK_S: Final = 0.002  # poll interval while waiting for the output to drain
+# the port counts as hung if bytes are still unsent this long after they were due
+STALL_NS: Final = 2_000_000_000
 _UNPLUGGED: Final = frozenset({errno.EIO, errno.ENODEV, errno.ENXIO, errno.EBADF})
 
 
 class SerialTransport(asyncio.Transport):
-    """Duck-typed as asyncio's stream transports are. Owns `fd` until `closed` is called with it.
+    """A serial port with the interface of asyncio's stream transports.
 
-    What was written counts as drained when the kernel has handed over all of it (TIOCOUTQ, tty_ioctl(4)) and
-    the time of its characters is over: what a UART or a USB adapter holds, nobody can ask.
+    Owns `fd` until `closed` is called with it.
+
+    Output counts as drained when the kernel's queue is empty (TIOCOUTQ, tty_ioctl(4)) and its transmission
+    time has elapsed, because the buffers of a UART or USB adapter cannot be queried.
     """
 
     def __init__(
@@ -37,7 +42,7 @@ class SerialTransport(asyncio.Transport):
         lead_ns: int = 0,
         closed: Callable[[int], None],
     ) -> None:
-        """`lead_ns`: what each burst takes longer than its characters, as for turning an RS-485 line."""
+        """Create the transport. `lead_ns` is the extra time per burst, such as the RS-485 turnaround delay."""
         super().__init__()
         self._fd = fd
         self._protocol: Final = protocol
@@ -46,15 +51,16 @@ class SerialTransport(asyncio.Transport):
         self._character_ns: Final = character_ns
         self._lead_ns: Final = lead_ns
         self._closed: Final = closed
-        self._waiting = bytearray()  # what the kernel did not take yet, bounded by the pump that pauses
-        self._drained_ns = 0  # when the wire has carried all that was written
+        # bytes that the kernel has not accepted yet; bounded because the pump pauses
+        self._waiting = bytearray()
+        self._drained_ns = 0  # the time at which all written bytes will have been transmitted
         self._high, self._low = 65536, 16384
         self._is_paused = False
         self._is_closing = False
         self._is_lost = False
 
     def start(self) -> None:
-        """Tell the protocol, then listen."""
+        """Call the protocol's `connection_made`, then start reading."""
         self._protocol.connection_made(self)
         if not self._is_lost:
             self._loop.add_reader(self._fd, self._on_readable)
@@ -62,24 +68,26 @@ class SerialTransport(asyncio.Transport):
     # asyncio.Transport
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """`drain_wait_s`: a function that says how long until it is worth asking again; 0 once drained."""
+        """For `drain_wait_s`, return a function that gives the delay until the next drain check, or 0 once
+        drained.
+        """
         return self._drain_wait_s if name == "drain_wait_s" else default
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """As asyncio."""
+        """Set the high- and low-water marks of the write buffer."""
         self._high = self._high if high is None else high
         self._low = self._high // 4 if low is None else low
 
     def get_write_buffer_size(self) -> int:
-        """Bytes that the kernel did not take yet."""
+        """Return the number of bytes that the kernel has not accepted yet."""
         return len(self._waiting)
 
     def is_closing(self) -> bool:
-        """As asyncio."""
+        """Return whether the transport is closing or closed."""
         return self._is_closing
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Hand over what the kernel takes now, and the rest when it has room."""
+        """Write as much as the kernel accepts, and buffer the rest."""
         if self._is_closing or not data:
             return
         now_ns = self._clock.monotonic_ns()
@@ -97,7 +105,7 @@ class SerialTransport(asyncio.Transport):
             self._protocol.pause_writing()
 
     def close(self) -> None:
-        """Close when the wire has drained."""
+        """Close the port after all output has been transmitted."""
         if self._is_closing:
             return
         self._is_closing = True
@@ -105,11 +113,11 @@ class SerialTransport(asyncio.Transport):
         self._close_drained()
 
     def abort(self) -> None:
-        """Close now; what was not sent never will be."""
+        """Close the port immediately, discarding unsent data."""
         self._is_closing = True
         self._lose(None)
 
-    # Inside
+    # Internal methods
 
     def _drain_wait_s(self) -> float:
         if self._is_lost:
@@ -117,8 +125,8 @@ class SerialTransport(asyncio.Transport):
         now_ns = self._clock.monotonic_ns()
         left = len(self._waiting) or self._in_kernel()
         if left and now_ns > self._drained_ns + STALL_NS:
-            what = f"{left} bytes did not leave within {STALL_NS / 1e9:g} s of their time"
-            self._lose(OSError(f"the port hangs: {what} (flow control, or the adapter)"))
+            detail = f"{left} bytes did not leave within {STALL_NS / 1e9:g} s of their time"
+            self._lose(OSError(f"the port hangs: {detail} (flow control, or the adapter)"))
             return _LOOK_S
         if left:
             return max(_LOOK_S, min(left, READ_BYTES_MAX) * self._character_ns / 1e9)
@@ -127,7 +135,7 @@ class SerialTransport(asyncio.Transport):
     def _in_kernel(self) -> int:
         try:
             count: int = struct.unpack("i", fcntl.ioctl(self._fd, termios.TIOCOUTQ, bytes(4)))[0]
-        except OSError:  # where the driver cannot say, the time of the characters has to do
+        except OSError:  # unsupported by the driver: rely on the computed transmission time
             return 0
         return count
 
@@ -160,7 +168,7 @@ class SerialTransport(asyncio.Transport):
             return
         if data:
             self._protocol.data_received(data)
-        else:  # VMIN is 1: no bytes is not "none yet" but a hang-up, termios(3)
+        else:  # with VMIN 1, an empty read means a hang-up, termios(3)
             self._lose(OSError("the port is gone: the adapter was unplugged, or hung up"))
 
     def _close_drained(self) -> None:

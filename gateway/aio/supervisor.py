@@ -19,10 +19,10 @@ _LIMIT_WAIT_S: Final = 60.0
 
 
 class Supervisor:
-    """A task group whose members crash alone: one is restarted with backoff, the rest go on.
+    """A task group that restarts a crashed task with backoff while the others continue.
 
-    Only `InvariantError` (something that cannot be is) goes through and ends the group. Every crash goes
-    to the current `CrashLog`, from which the health model learns of it.
+    Only `InvariantError` propagates and ends the group. Every crash is recorded in the current `CrashLog` for
+    the health model.
     """
 
     def __init__(self) -> None:
@@ -56,13 +56,13 @@ class Supervisor:
         task.add_done_callback(lambda done: self._forget(name, done))
 
     def launch(self, name: str, work: Coroutine[Any, Any, None]) -> None:
-        """Run `work` once, beside everything else; its crash is logged and goes no further."""
+        """Run `work` once as a background task. A crash is logged and not propagated."""
         task = self._group.create_task(self._once(name, work), name=name)
         self._launched.add(task)
         task.add_done_callback(self._launched.discard)
 
     async def stop(self, name: str, *, timeout_s: float = 3.0) -> None:
-        """Cancel one and wait for its end, at most `timeout_s`."""
+        """Cancel the named task and wait up to `timeout_s` for it to end."""
         task = self._tasks.get(name)
         if task is None:
             return
@@ -87,7 +87,7 @@ class Supervisor:
             await work
         except InvariantError:
             raise
-        except Exception as error:  # noqa: BLE001 - as in `_keep`
+        except Exception as error:  # noqa: BLE001 - logged; must not end the other tasks
             self._record(name, error)
             _log.exception("task crashed", extra={"task": name})
 
@@ -100,7 +100,8 @@ class Supervisor:
                 await run()
             except InvariantError:
                 raise
-            except (Exception, asyncio.CancelledError) as error:  # of one, not of all; it is logged whole
+            # affects only this task; logged with its traceback
+            except (Exception, asyncio.CancelledError) as error:
                 if isinstance(error, asyncio.CancelledError) and is_cancelling():
                     raise
                 if is_cancelling():

@@ -14,12 +14,12 @@ GIVEN_UP: Final = "given up while it was being made"
 
 
 class TcpOpener:
-    """Connections to `host:port`, with TLS where there is a context for it."""
+    """Opens connections to `host:port`, with TLS if a context is given."""
 
     def __init__(
         self, host: str, port: int, *, tls: ssl.SSLContext | None = None, server_name: str | None = None
     ) -> None:
-        """`server_name`: the name that the server's certificate must bear; by default the host."""
+        """Store the target. The server's certificate must match `server_name`, which defaults to the host."""
         self._host: Final = host
         self._port: Final = port
         self._lookup: Final = Lookup(host, port)
@@ -28,26 +28,26 @@ class TcpOpener:
 
     @property
     def address(self) -> str:
-        """Host and port."""
+        """The peer's address as `host:port`."""
         return socket_address(self._host, self._port)
 
     @property
     def awaited(self) -> str:
-        """The name server or the peer."""
+        """What `open` is waiting for, for timeout messages: the DNS lookup or the connection."""
         return f"answer to the name {self._host}" if self._lookup.is_under_way else "connection"
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
-        """Connect to the first address of the host that takes it. Raises `OSError`, TLS errors too."""
+        """Try the host's addresses in order until one connects. Raises `OSError`, including TLS errors."""
         *others, last = await self._lookup.addresses()
         for address in others:
             try:
                 return await self._connect(new_pump(), address)
-            except OSError:  # told where none takes it: of the last one
+            except OSError:  # if all fail, the last address's error is raised
                 continue
         return await self._connect(new_pump(), last)
 
     def release(self) -> None:
-        """Nothing is kept open."""
+        """Do nothing: this opener holds no resources."""
 
     async def _connect(self, pump: Pump, address: str) -> Pump:
         try:
@@ -58,7 +58,8 @@ class TcpOpener:
                 ssl=self._tls,
                 server_hostname=self._server_name if self._tls else None,
             )
-        except ConnectionResetError as error:  # before that it would have been refused
+        # TCP had connected; otherwise the error would be "connection refused"
+        except ConnectionResetError as error:
             pump.abandon(GIVEN_UP)
             if self._tls is None:
                 raise
@@ -70,5 +71,5 @@ class TcpOpener:
 
 
 def socket_address(host: str, port: int) -> str:
-    """`host:port`; IPv6 in brackets."""
+    """Format an address as `host:port`, with an IPv6 host in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -1,4 +1,4 @@
-"""Blocking work off the event loop, on a thread of its own, one piece at a time."""
+"""Runs blocking jobs sequentially in a dedicated worker thread."""
 
 from __future__ import annotations
 
@@ -25,10 +25,11 @@ JOBS: Final = Bound(
 
 
 class _Answer(Generic[T]):
-    """What a thread works out. The task that waits goes on in the turn of the loop in which it arrives.
+    """A future for a thread's result that resumes its task in the same event loop iteration in which the
+    result arrives.
 
-    A future of asyncio's wakes its task one turn later, and `run_in_executor` takes one more. A turn takes
-    milliseconds where much is read, and a command waits for its audit line twice.
+    An asyncio future needs one more iteration, and `run_in_executor` another. Under load an iteration takes
+    milliseconds, and a command waits twice for its audit record.
     """
 
     def __init__(self, pool: ThreadPoolExecutor, work: Callable[[], T]) -> None:
@@ -37,7 +38,7 @@ class _Answer(Generic[T]):
         self._is_done = False
         self._found: T | None = None
         self._error: BaseException | None = None
-        self._asyncio_future_blocking = False  # by this a task knows what it can wait for
+        self._asyncio_future_blocking = False  # asyncio tasks recognise a future by this attribute
         self._job: Final = pool.submit(self._work, work)
 
     def __await__(self) -> Generator[object, None, T]:
@@ -47,37 +48,37 @@ class _Answer(Generic[T]):
         return self.result()
 
     def _work(self, work: Callable[[], T]) -> None:
-        found, error = None, None
+        result, error = None, None
         try:
-            found = work()
-        except BaseException as raised:  # noqa: BLE001 - it is raised where the answer is waited for
+            result = work()
+        except BaseException as raised:  # noqa: BLE001 - re-raised where the result is awaited
             error = raised
-        with contextlib.suppress(RuntimeError):  # the loop is closed: nobody waits any more
-            self._loop.call_soon_threadsafe(self._arrive, found, error)
+        with contextlib.suppress(RuntimeError):  # the loop is closed, so nothing awaits the result
+            self._loop.call_soon_threadsafe(self._arrive, result, error)
 
-    def _arrive(self, found: T | None, error: BaseException | None) -> None:
-        if self._is_done:  # nobody waits for it any more
+    def _arrive(self, result: T | None, error: BaseException | None) -> None:
+        if self._is_done:  # already cancelled
             return
-        self._is_done, self._found, self._error = True, found, error
+        self._is_done, self._found, self._error = True, result, error
         if self._waiting is not None:
             wake, context = self._waiting
             context.run(wake, self)
 
-    # As a task asks for it
+    # The future interface that asyncio tasks use
 
     def get_loop(self) -> asyncio.AbstractEventLoop:
-        """Whose tasks may wait for it."""
+        """Return the event loop that this future belongs to."""
         return self._loop
 
     def add_done_callback(self, wake: Callable[[object], object], *, context: Context) -> None:
-        """The task that waits."""
+        """Register the wake-up callback of the one task that awaits the result."""
         if self._is_done:
             self._loop.call_soon(wake, self, context=context)
         else:
             self._waiting = wake, context
 
     def cancel(self, msg: object = None) -> bool:
-        """The task does not want to wait any more; the thread may be at it all the same."""
+        """Cancel the wait. A job that has already started keeps running."""
         if self._is_done:
             return False
         self._job.cancel()
@@ -88,21 +89,21 @@ class _Answer(Generic[T]):
         return True
 
     def result(self) -> T:
-        """The answer, or what was raised instead."""
+        """Return the job's result, or raise its exception."""
         if self._error is not None:
             raise self._error
-        return self._found  # type: ignore[return-value]  # there is one where there is no error
+        return self._found  # type: ignore[return-value]  # set whenever there is no error
 
 
 class Worker:
-    """One named thread. `run` waits its turn behind what was asked before."""
+    """A named worker thread that runs jobs in the order of submission."""
 
     def __init__(self, name: str) -> None:
         self._name = name
         self._pool = ThreadPoolExecutor(max_workers=1, thread_name_prefix=name)
 
     async def run(self, work: Callable[[], T]) -> T:
-        """The result of `work()`, computed on the thread; its exception is raised here."""
+        """Run `work()` in the thread and return its result or raise its exception."""
         return await _Answer(self._pool, work)
 
     def submit(
@@ -114,7 +115,7 @@ class Worker:
         def execute() -> None:
             try:
                 result = work()
-            except BaseException as error:  # noqa: BLE001 - handed to the loop, which decides
+            except BaseException as error:  # noqa: BLE001 - passed to the `failed` callback on the loop
                 loop.call_soon_threadsafe(failed, error)
             else:
                 loop.call_soon_threadsafe(done, result)
@@ -122,9 +123,10 @@ class Worker:
         self._pool.submit(execute)
 
     def level(self, jobs_max: int) -> Level:
-        """How many wait; `jobs_max`: how many those who ask may have asked for."""
-        return JOBS.at(self._pool._work_queue.qsize(), jobs_max, 0, self._name)  # noqa: SLF001 - it has no other
+        """Return the depth of the job queue. `jobs_max` is the most that callers can have queued."""
+        # the executor has no public queue size
+        return JOBS.at(self._pool._work_queue.qsize(), jobs_max, 0, self._name)  # noqa: SLF001
 
     def close(self) -> None:
-        """Wait for what is under way; nothing more is taken."""
+        """Cancel queued jobs, wait for the running one, and accept no more."""
         self._pool.shutdown(wait=True, cancel_futures=True)

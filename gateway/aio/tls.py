@@ -14,7 +14,7 @@ from gateway.core.errors import ConfigError
 
 
 class TlsFault(ConfigError):
-    """A file that cannot be used. `key` is the configuration's word for it: ca, cert or key_file."""
+    """An unusable TLS file. `key` is its configuration key: ca, cert or key_file."""
 
     def __init__(self, key: str, found: str, expected: str) -> None:
         super().__init__(f"found {found}, expected {expected}")
@@ -24,18 +24,20 @@ class TlsFault(ConfigError):
 
 
 class TlsFiles(msgspec.Struct, frozen=True, kw_only=True):
-    """Certificates that the peer's must come from (None: the system's), our own, and its private key. PEM."""
+    """Paths of the PEM files for TLS: the trusted CAs (None: the system's), the local certificate and its
+    private key.
+    """
 
     ca: Path | None = None
     cert: Path | None = None
     key_file: Path | None = None
 
     def contents(self) -> list[tuple[str, bytes]]:
-        """What the files say, to see whether it changed. Raises `TlsFault`."""
+        """Return each file's key and content, for detecting changes. Raises `TlsFault`."""
         return [(key, _read(key, path)) for key, path in self._named() if path is not None]
 
     def digest(self) -> str:
-        """Of what the files say, "" where one cannot be read."""
+        """Return a digest of the files' contents, or "" if one cannot be read."""
         try:
             return digest(self.contents())
         except TlsFault:
@@ -46,15 +48,19 @@ class TlsFiles(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def trusting(*, file: Path | str | None = None, pem: bytes = b"") -> ssl.SSLContext:
-    """Verifies a server and its name by these authorities, or else by the system's. Raises `OSError`."""
+    """Return a client context that verifies servers against these CAs, or else the system's.
+
+    Raises `OSError`.
+    """
     context = ssl.create_default_context(cafile=file, cadata=pem.decode() or None)
-    # Python 3.13 began to refuse certificates without key identifiers, which plants' own authorities make.
+    # Python 3.13 rejects certificates without key identifiers, which plants' private CAs often issue.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
 
 
 def client_context(files: TlsFiles) -> ssl.SSLContext:
-    """Verifies the server and its name, and shows our certificate where there is one. TLS 1.2 or later.
+    """Return a client context (TLS 1.2 or later) that verifies the server and presents the certificate, if
+    any.
 
     Raises `TlsFault`.
     """
@@ -67,10 +73,10 @@ def client_context(files: TlsFiles) -> ssl.SSLContext:
 
 
 def server_context(files: TlsFiles, *, takes_anybody: bool = False) -> ssl.SSLContext:
-    """Shows our certificate, and takes only clients whose own comes from `ca`. TLS 1.2 or later.
+    """Return a server context (TLS 1.2 or later) that requires client certificates issued by `ca`.
 
-    Raises `TlsFault`; all three files are needed. `takes_anybody`: without `ca` clients need no certificate,
-    and have to say otherwise who they are.
+    Raises `TlsFault` unless all three files are usable. With `takes_anybody`, `ca` may be omitted; clients
+    then need no certificate and must authenticate in another way.
     """
     is_open = takes_anybody and files.ca is None
     for key in ("cert", "key_file") if is_open else ("ca", "cert", "key_file"):
@@ -90,7 +96,7 @@ def server_context(files: TlsFiles, *, takes_anybody: bool = False) -> ssl.SSLCo
 
 
 def digest(contents: Iterable[tuple[str, bytes]]) -> str:
-    """Of named contents."""
+    """Return the SHA-256 digest of a sequence of (name, content) pairs."""
     sha256 = hashlib.sha256()
     for key, content in contents:
         sha256.update(f"{key} {len(content)} ".encode() + content)
@@ -104,26 +110,26 @@ def _set_up(context: ssl.SSLContext, files: TlsFiles) -> None:
     try:
         context.load_cert_chain(files.cert, files.key_file, password=_no_passphrase)
     except (OSError, ssl.SSLError) as error:
-        found = f"{files.cert} with {files.key_file}, which do not work together: {_reason(error)}"
-        raise TlsFault("cert", found, "a certificate and its key in PEM form") from None
+        problem = f"{files.cert} with {files.key_file}, which do not work together: {_reason(error)}"
+        raise TlsFault("cert", problem, "a certificate and its key in PEM form") from None
 
 
 def _no_passphrase() -> bytes:
-    """A key with a passphrase must not make a service ask the terminal for it."""
+    """Return an empty passphrase, so that an encrypted key fails instead of prompting on the terminal."""
     return b""
 
 
 def _no_certificates(files: TlsFiles, error: OSError) -> TlsFault:
-    found = f"{files.ca or 'the system'}, which holds no certificate: {_reason(error)}"
-    return TlsFault("ca", found, "certificates in PEM form")
+    problem = f"{files.ca or 'the system'}, which holds no certificate: {_reason(error)}"
+    return TlsFault("ca", problem, "certificates in PEM form")
 
 
 def _read(key: str, path: Path) -> bytes:
     try:
         return read_whole(path, SECRET_BYTES_MAX)
     except OSError as error:
-        found = f"{path}, which cannot be read: {error.strerror}"
-        raise TlsFault(key, found, "a file that we may read") from None
+        problem = f"{path}, which cannot be read: {error.strerror}"
+        raise TlsFault(key, problem, "a file that we may read") from None
 
 
 def _reason(error: OSError) -> str:

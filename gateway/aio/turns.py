@@ -1,4 +1,4 @@
-"""Several ways to one place, taken in turn."""
+"""Round-robin connection attempts over several addresses of one peer."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from gateway.aio.pump import Pump
 
 
 class TurnOpener:
-    """An `Opener` that goes to the next address with every attempt, whatever became of the last one."""
+    """An `Opener` that uses the next address for each attempt, whether or not the previous one succeeded."""
 
     def __init__(self, openers: Sequence[Opener]) -> None:
-        """At least one."""
+        """Wrap one or more openers."""
         self._openers: Final = tuple(openers)
         self._turn = -1
 
     @property
     def address(self) -> str:
-        """All of them, for people."""
+        """All addresses joined with "or", for display."""
         return " or ".join(opener.address for opener in self._openers)
 
     @property
@@ -29,15 +29,15 @@ class TurnOpener:
 
     @property
     def awaited(self) -> str:
-        """What is missing while `open` waits."""
+        """What the current opener's `open` waits for, for timeout messages."""
         return self._openers[self._turn].awaited
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
-        """As `Opener.open`."""
+        """Open a connection with the next opener in the rotation."""
         self._turn = (self._turn + 1) % len(self._openers)
         return await self._openers[self._turn].open(new_pump)
 
     def release(self) -> None:
-        """As `Opener.release`."""
+        """Release all wrapped openers."""
         for opener in self._openers:
             opener.release()

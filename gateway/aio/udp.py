@@ -1,4 +1,4 @@
-"""Datagrams to one peer: a connected socket, so that the kernel checks where answers come from."""
+"""UDP to one peer over a connected socket, so that the kernel filters datagrams by source address."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from gateway.aio.names import Lookup
 from gateway.aio.pump import Pump
 from gateway.aio.tcp import socket_address
 
-DATAGRAM_BYTES_MAX: Final = 65535  # of a UDP datagram; a longer one does not exist
-_DATAGRAMS_A_TURN: Final = 64  # of one peer, then the loop goes on with others
+DATAGRAM_BYTES_MAX: Final = 65535  # the maximum size of a UDP datagram
+# datagrams read per event loop iteration, so that one peer cannot starve others
+_DATAGRAMS_A_TURN: Final = 64
 _REFUSALS: Final = {
     errno.ECONNREFUSED: "port unreachable: nothing listens there",  # ICMP, udp(7)
     errno.EHOSTUNREACH: "host unreachable",
@@ -24,13 +25,16 @@ _REFUSALS: Final = {
 
 
 class UdpOpener:
-    """Sockets connected to `host:port`. Open says nothing: only what is heard shows that a peer is there.
+    """Opens UDP sockets connected to `host:port`. Only a received datagram proves that the peer exists.
 
-    What other addresses send, the kernel drops. An ICMP message that nobody is there ends the link.
+    The kernel drops datagrams from other addresses. An ICMP unreachable message closes the link.
     """
 
     def __init__(self, host: str, port: int, *, near: tuple[str, int] | None = None) -> None:
-        """`near`: our own address and port, where the peer answers only there. Default: any."""
+        """Store the target.
+
+        `near` is a local address and port to bind, for peers that respond only to a fixed port.
+        """
         self._near: Final = near
         self._host: Final = host
         self._port: Final = port
@@ -38,26 +42,26 @@ class UdpOpener:
 
     @property
     def address(self) -> str:
-        """Host and port."""
+        """The peer's address as `host:port`."""
         return socket_address(self._host, self._port)
 
     @property
     def awaited(self) -> str:
-        """The name server: nothing else can be waited for."""
+        """What `open` waits for, for timeout messages. With UDP this can only be the DNS lookup."""
         return f"answer to the name {self._host}"
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
-        """A socket to the first address that has a route. Raises `OSError`."""
+        """Connect a socket to the first address that has a route. Raises `OSError`."""
         *others, last = await self._lookup.addresses()
         for address in others:
             try:
                 return self._connect(new_pump(), address)
-            except OSError:  # told where none has one: of the last
+            except OSError:  # if all fail, the last address's error is raised
                 continue
         return self._connect(new_pump(), last)
 
     def release(self) -> None:
-        """Nothing is kept open."""
+        """Do nothing: this opener holds no resources."""
 
     def _connect(self, pump: Pump, address: str) -> Pump:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
@@ -74,7 +78,7 @@ class UdpOpener:
 
 
 class UdpTransport(DatagramTransport):
-    """Over a socket that is connected to one peer."""
+    """A datagram transport over a UDP socket that is connected to one peer."""
 
     def __init__(self, near: socket.socket, protocol: asyncio.Protocol, *, loop: asyncio.AbstractEventLoop):
         super().__init__()
@@ -83,7 +87,7 @@ class UdpTransport(DatagramTransport):
         self._loop: Final = loop
 
     def start(self) -> None:
-        """Tell the protocol, then listen."""
+        """Call the protocol's `connection_made`, then start reading."""
         self._protocol.connection_made(self)
         if not self._is_closing:
             self._loop.add_reader(self._socket.fileno(), self._on_readable)
@@ -100,11 +104,11 @@ class UdpTransport(DatagramTransport):
             self._lose(error)
 
     def close(self) -> None:
-        """All that was written is sent already."""
+        """Close the socket. There is no buffered data to flush."""
         self._lose(None)
 
     def abort(self) -> None:
-        """As `close`."""
+        """Close the socket, exactly as `close` does."""
         self._lose(None)
 
     def _on_readable(self) -> None:

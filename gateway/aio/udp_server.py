@@ -1,4 +1,4 @@
-"""One UDP socket, many peers: what each sends goes to a pump of its own."""
+"""A UDP server that demultiplexes one socket into a separate pump for each peer."""
 
 from __future__ import annotations
 
@@ -11,11 +11,14 @@ from gateway.aio.datagrams import DatagramTransport
 from gateway.aio.pump import Pump
 from gateway.aio.udp import DATAGRAM_BYTES_MAX
 
-_DATAGRAMS_A_TURN: Final = 64  # then the loop goes on with others
+_DATAGRAMS_A_TURN: Final = 64  # datagrams read per event loop iteration, so that other work is not starved
 
 
 class DatagramServer:
-    """Sorts datagrams by the address they come from. `enter` makes a peer's pump, or refuses it with None."""
+    """Dispatches datagrams by source address.
+
+    `enter` creates a new peer's pump, or returns None to reject it.
+    """
 
     def __init__(
         self,
@@ -26,10 +29,10 @@ class DatagramServer:
         self._near: Final = near
         self._loop: Final = loop
         self._enter: Final = enter
-        self._pumps: dict[tuple[Any, ...], Pump] = {}  # as many as `enter` lets in
+        self._pumps: dict[tuple[Any, ...], Pump] = {}  # bounded by the number of peers that `enter` admits
 
     async def serve(self) -> None:
-        """Until cancelled."""
+        """Receive and dispatch datagrams until cancelled."""
         self._loop.add_reader(self._near.fileno(), self._on_readable)
         try:
             await self._loop.create_future()
@@ -37,14 +40,14 @@ class DatagramServer:
             self._loop.remove_reader(self._near.fileno())
 
     def send(self, data: bytes | bytearray | memoryview, address: tuple[Any, ...]) -> None:
-        """One datagram; what the kernel has no room for, or no way to, is lost."""
+        """Send one datagram. It is silently dropped if the buffer is full or there is no route."""
         try:
             self._near.sendto(data, address)
         except OSError:
             return
 
     def forget(self, address: tuple[Any, ...]) -> None:
-        """A peer is gone: the next datagram from there is one of a new peer."""
+        """Remove a peer. The next datagram from its address starts a new connection."""
         self._pumps.pop(address, None)
 
     def _on_readable(self) -> None:
@@ -53,7 +56,7 @@ class DatagramServer:
                 data, address = self._near.recvfrom(DATAGRAM_BYTES_MAX)
             except BlockingIOError:
                 return
-            except OSError:  # ICMP for one of our answers: that peer will be idle
+            except OSError:  # an ICMP error for an earlier response; that peer will become idle
                 continue
             pump = self._pumps.get(address)
             if pump is None:
@@ -67,7 +70,7 @@ class DatagramServer:
 
 
 class _PeerTransport(DatagramTransport):
-    """To one of the peers of a server."""
+    """The transport for one peer of a `DatagramServer`."""
 
     def __init__(
         self, server: DatagramServer, address: tuple[Any, ...], loop: asyncio.AbstractEventLoop
@@ -79,7 +82,7 @@ class _PeerTransport(DatagramTransport):
         self._pump: Pump | None = None
 
     def start(self, pump: Pump) -> None:
-        """Tell the pump."""
+        """Attach the pump and call its `connection_made`."""
         self._pump = pump
         pump.connection_made(self)
 
@@ -89,11 +92,11 @@ class _PeerTransport(DatagramTransport):
             self._server.send(data, self._address)
 
     def close(self) -> None:
-        """All that was written is sent already."""
+        """Close the transport. There is no buffered data to flush."""
         self.abort()
 
     def abort(self) -> None:
-        """Forget the peer."""
+        """Remove the peer from the server and notify its pump."""
         if not self._is_closing:
             self._is_closing = True
             self._server.forget(self._address)

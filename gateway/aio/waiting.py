@@ -1,4 +1,4 @@
-"""Waiting that ends by itself."""
+"""Waiting for an event with a timeout."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import contextlib
 
 
 async def wait_at_most(seconds: float | None, event: asyncio.Event) -> None:
-    """Return when `event` is set, or after so long. `None` is no limit."""
+    """Wait until `event` is set or `seconds` have passed. With None, wait indefinitely."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await event.wait()

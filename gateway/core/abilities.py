@@ -1,4 +1,4 @@
-"""Whether an object has the methods of an optional interface, where this is asked for each message."""
+"""A fast check for optional interfaces, for code that runs once per message."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import TypeGuard, TypeVar
 T = TypeVar("T")
 
 
-def implements(thing: object, interface: Callable[..., T]) -> TypeGuard[T]:
-    """As `isinstance`, for a `runtime_checkable` protocol that has only public methods.
+def implements(instance: object, interface: Callable[..., T]) -> TypeGuard[T]:
+    """Return whether `instance` implements a `runtime_checkable` protocol that has only public methods.
 
-    The object is asked, not its class: drivers get some methods in `__init__`. Python 3.11's `isinstance`
-    lists the protocol's members anew each time, which takes fifty times as long.
+    The instance is inspected, not its class, because drivers set some methods in `__init__`. Python 3.11's
+    `isinstance` lists the protocol's members on every call, which is fifty times slower.
     """
-    return all(getattr(thing, name, None) is not None for name in _methods_of(interface))
+    return all(getattr(instance, name, None) is not None for name in _methods_of(interface))
 
 
 @cache

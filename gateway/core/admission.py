@@ -22,17 +22,18 @@ import msgspec
 from gateway.core.components import ListenerLoad
 
 _SECOND_NS: Final = 1_000_000_000
-# Limit (Listeners): Connections above `connections` before their first valid request, up to 4 times as many.
-# Beyond: One of them is closed, from the address that holds most.
+# Limit (Listeners): Extra connections above `connections` that have not sent a valid request yet, up to 4
+# times that setting.
+# Beyond: One of them is closed, from the address with the most connections.
 RESERVE_MAX: Final = 128
 RESERVE_FACTOR: Final = 4
 # Limit (Listeners): Time for the first valid request above `connections`, or with `full: refuse`.
-# Beyond: The connection is closed if its place is needed.
+# Beyond: The connection is closed if its slot is needed.
 FIRST_REQUEST_NS: Final = 10 * _SECOND_NS
 # Limit (Listeners): Time for which an incomplete request protects its connection. Each KiB adds a second.
 # Beyond: A full listener may close the connection.
 RECEIVE_NS: Final = 30 * _SECOND_NS
-# Limit (Listeners): The same time for the first request of a connection.
+# Limit (Listeners): Time for which an incomplete first request protects its connection.
 # Beyond: A full listener may close the connection.
 FIRST_RECEIVE_NS: Final = 5 * _SECOND_NS
 RECEIVE_BYTES_PER_S: Final = 1024  # each such amount extends the protection by a second
@@ -44,7 +45,7 @@ ConnectionT = TypeVar("ConnectionT", bound=Hashable)
 class EvictionPolicy(enum.Enum):
     """What happens to established connections when the server is full."""
 
-    REFUSE = "refuse"  # they all stay
+    REFUSE = "refuse"  # established connections stay open
     DROP_IDLE = "drop_idle"  # an idle one makes room for a new one that has sent a valid request
 
 
@@ -177,7 +178,7 @@ class ConnectionTable(Generic[ConnectionT]):
         return expired
 
     def remove(self, connection: ConnectionT) -> None:
-        """Forget a connection that has ended."""
+        """Remove a closed connection from the table."""
         entry = self._entries.pop(connection, None)
         if entry is not None:
             self._held[entry.host] -= 1
@@ -211,7 +212,9 @@ class ConnectionTable(Generic[ConnectionT]):
         if self._full is EvictionPolicy.DROP_IDLE:
             groups.append(self._established())
         for group in groups:
-            chosen = self._choose([one for one in group if self._entries[one].host == host], now_ns)
+            chosen = self._choose(
+                [connection for connection in group if self._entries[connection].host == host], now_ns
+            )
             if chosen is not None:
                 return Decision(evicted=self._evict(chosen))
         return Decision(refusal=f"one peer may have {self.peer_connections_max}")
@@ -221,17 +224,27 @@ class ConnectionTable(Generic[ConnectionT]):
 
     def _unproven(self, opened_by_ns: int) -> list[ConnectionT]:
         entries = self._entries.items()
-        return [one for one, entry in entries if not entry.is_valid and entry.opened_ns <= opened_by_ns]
+        return [
+            connection
+            for connection, entry in entries
+            if not entry.is_valid and entry.opened_ns <= opened_by_ns
+        ]
 
     def _established(self) -> list[ConnectionT]:
-        return [one for one, entry in self._entries.items() if entry.is_valid]
+        return [connection for connection, entry in self._entries.items() if entry.is_valid]
 
     def _choose(self, among: list[ConnectionT], now_ns: int, new_host: str = "") -> ConnectionT | None:
-        """Return the longest idle connection of the peer that holds most of `among` and the new one."""
+        """Return the longest idle connection of the peer with the most connections in `among`, counting the
+        new one.
+        """
         entries = self._entries
-        held = Counter([new_host, *(entries[one].host for one in among)])
-        idle = (one for one in among if not entries[one].is_busy(now_ns))
-        return min(idle, key=lambda one: (-held[entries[one].host], entries[one].active_ns), default=None)
+        counts = Counter([new_host, *(entries[connection].host for connection in among)])
+        idle = (connection for connection in among if not entries[connection].is_busy(now_ns))
+        return min(
+            idle,
+            key=lambda connection: (-counts[entries[connection].host], entries[connection].active_ns),
+            default=None,
+        )
 
     def _evict(self, connection: ConnectionT | None) -> ConnectionT | None:
         if connection is not None:

@@ -1,7 +1,7 @@
-"""Alarms: what their parts are called, and the interfaces to the one alarm engine of the gateway.
+"""Alarm types and the interfaces of the gateway's alarm engine.
 
-The words are those of ISA-18.2 / IEC 62682: an alarm is active while its condition holds, and stays in the
-list until it has cleared and somebody has acknowledged it. Times are nanoseconds since 1970-01-01 UTC.
+The terms follow ISA-18.2 / IEC 62682: an alarm is active while its condition holds, and stays in the list
+until it has cleared and been acknowledged. Times are nanoseconds since 1970-01-01 UTC.
 """
 
 from __future__ import annotations
@@ -21,38 +21,38 @@ SILENT: Final = "silent"
 """Condition of a device or tag that has had no value for some time."""
 GONE: Final = "the configuration has it no longer"  # the comment of an alarm that was removed
 FLOOD: Final = "flood"
-"""Condition of the gateway while more alarms come than anybody can look at."""
+"""Alarm condition of the gateway while alarms arrive faster than operators can handle them."""
 SILENCED: Final = frozenset({"shelved", "out-of-service"})
-"""States of alarms that people have silenced."""
+"""States of alarms that an operator has silenced."""
 
 
 EVENTS: Final = f"{INNER}alarms"
-"""The device in whose name changes of alarms stand in the journal."""
+"""The internal device name under which alarm changes are stored in the journal."""
 
 
 class ConnectedSites(msgspec.Struct, frozen=True, kw_only=True):
-    """The base of a section that connects the site to others, each of which can have alarms."""
+    """Base class of configuration sections that connect to other sites, each of which can be an alarm source."""
 
     other_sites: tuple[str, ...] = ()
 
 
 def uplink_source(name: str) -> str:
-    """In whose name alarms about an uplink are: no device's name has a space."""
+    """Return the alarm source name of an uplink. It contains a space, so it cannot clash with a device name."""
     return f"uplink {name}"
 
 
 def link_source(name: str) -> str:
-    """As `uplink_source`, of a link."""
+    """Return the alarm source name of a link."""
     return f"link {name}"
 
 
 def site_source(name: str) -> str:
-    """As `uplink_source`, of another site."""
+    """Return the alarm source name of another site."""
     return f"site {name}"
 
 
 class AlarmPriority(enum.IntEnum):
-    """How soon somebody has to act. Lists are sorted by it."""
+    """The urgency of an alarm. Alarm lists are sorted by it."""
 
     LOW = 1
     MEDIUM = 2
@@ -61,7 +61,7 @@ class AlarmPriority(enum.IntEnum):
 
 
 class AlarmAction(enum.Enum):
-    """What people do to an alarm, as commands and requests call it."""
+    """Operator actions on an alarm, as named in commands and requests."""
 
     ACKNOWLEDGE = "acknowledge"
     CONFIRM = "confirm"
@@ -73,34 +73,36 @@ class AlarmAction(enum.Enum):
 
 
 class AlarmState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
-    """One alarm as it is after its last change. A new object is made for each change."""
+    """The immutable state of one alarm after its last change."""
 
-    source: str  # `device/tag`, or `device` for what a device reports of itself
+    source: str  # `device/tag`, or `device` for a fault that the device reports
     condition: str  # high_high, high, low, low_low, rate, state, silent; or a fault's code: "spn 100 fmi 1"
     priority: AlarmPriority = AlarmPriority.MEDIUM
-    text: str = ""  # for people
-    is_active: bool = False  # the condition holds; of a latched alarm too: only `is_latched` keeps that one
+    text: str = ""  # human-readable description
+    # the condition currently holds; False once a latched alarm has cleared (see `is_latched`)
+    is_active: bool = False
     is_latched: bool = False  # it has cleared, and stays in the list until it is acknowledged
-    is_acknowledged: bool = True  # False from each onset until somebody acknowledges it
-    is_confirmed: bool = True  # False from each onset until somebody says that the cause was dealt with
+    is_acknowledged: bool = True  # False from each activation until an operator acknowledges the alarm
+    # False from each activation until an operator confirms that the cause was fixed
+    is_confirmed: bool = True
     is_first_out: bool = False  # the first of its group that became active
-    group: str = ""  # alarms of one group that come together have one first-out
-    is_suppressed: bool = False  # it came in a flood of alarms, and is not urgent
-    is_out_of_service: bool = False  # silenced until somebody returns it to service
+    group: str = ""  # alarms of a group that activate together share one first-out alarm
+    is_suppressed: bool = False  # raised during an alarm flood and not urgent
+    is_out_of_service: bool = False  # silenced until an operator returns it to service
     shelved_until_ns: int | None = None  # silenced until then; None: not shelved
     is_shelved_once: bool = False  # shelving ends sooner if it clears
     comment: str = ""  # the last comment
-    changed_by: str = ""  # who acknowledged, shelved … last; "" if the process made the change
-    value: AlarmValue = None  # at the change
+    changed_by: str = ""  # the user who last acted on the alarm; "" if the process caused the change
+    value: AlarmValue = None  # the tag's value at the last change
     onset_value: AlarmValue = None  # once it has cleared: the value that raised it
     unit: str = ""
     limit: float | None = None  # the limit that was passed, in the unit of the value
-    quality: Quality = GOOD  # of the value now. With a bad one, whether the condition holds is not known
+    quality: Quality = GOOD  # quality of the current value; if bad, it is unknown whether the condition holds
     source_time_ns: int | None = None  # the device's time of the value at the change; None if it gave none
-    onset_ns: int | None = None  # when it became active last; None: never
+    onset_ns: int | None = None  # time of the last activation; None if it was never active
     changed_ns: int = 0
-    onset_sequence: int = 0  # `sequence` when it became active last
-    sequence: int = 0  # counts the changes of all alarms, also over restarts: a higher one is newer
+    onset_sequence: int = 0  # `sequence` at the last activation
+    sequence: int = 0  # change counter shared by all alarms and kept across restarts; higher is newer
 
     @property
     def name(self) -> str:
@@ -109,7 +111,7 @@ class AlarmState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, 
 
     @property
     def device(self) -> str:
-        """The device that it is about."""
+        """The name of the device that the alarm belongs to."""
         return self.source.partition("/")[0]
 
     @property
@@ -119,48 +121,48 @@ class AlarmState(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, 
 
     @property
     def is_silenced_by_people(self) -> bool:
-        """Whether somebody shelved it or took it out of service."""
+        """Whether an operator shelved the alarm or took it out of service."""
         return self.is_out_of_service or self.shelved_until_ns is not None
 
     @property
     def is_silenced(self) -> bool:
-        """Whether nobody is to be disturbed by it: it is silenced by people, or suppressed."""
+        """Whether the alarm is shelved, out of service or suppressed."""
         return self.is_silenced_by_people or self.is_suppressed
 
 
 @runtime_checkable
 class Alarms(Protocol):
-    """The alarms of the gateway, for the console, uplinks and servers. Called in the event loop.
+    """The alarm engine's interface for the console, uplinks and servers. Called in the event loop.
 
-    What people do is judged, written to the audit file and on disk before the call returns. It returns why it
-    was refused, in words for people, or "" if it was done. `by` names who asked: "SERVER:anna".
+    Each operator action is authorised, audited and persisted before the call returns. The call returns a
+    human-readable rejection reason, or "" on success. `by` identifies the user, such as "SERVER:anna".
     """
 
     def current(self) -> Sequence[AlarmState]:
-        """All that are retained, shelved or out of service: highest priority first, then newest."""
+        """Return the retained, shelved and out-of-service alarms, highest priority first, then newest first."""
         ...
 
     def find(self, name: str) -> AlarmState | None:
-        """One alarm, also if it is normal; None if there is none of this name."""
+        """Return the named alarm, even in its normal state, or None if it does not exist."""
         ...
 
     def configured(self) -> Collection[AlarmState]:
-        """Every alarm that the configuration has, also those that are normal. Only a reload changes which."""
+        """Return all configured alarms, including those in the normal state. Only a reload changes the set."""
         ...
 
     def subscribe(self, told: Callable[[AlarmState], None]) -> Callable[[], None]:
-        """Call `told` with the new state at each change, in order. Call what it returns to end this.
+        """Call `told` with the new state on each change, in order. Return a function that unsubscribes.
 
-        `told` returns at once and does not raise. It gets silenced alarms too: see `is_silenced`.
+        The callback must not block or raise. It also receives silenced alarms: see `is_silenced`.
         """
         ...
 
     async def acknowledge(self, name: str, *, by: str, comment: str = "", sequence: int | None = None) -> str:
-        """Somebody has seen it. `sequence` of the state that was seen: refused if it became active since."""
+        """Acknowledge an alarm. Rejected if it was activated again after the state identified by `sequence`."""
         ...
 
     async def confirm(self, name: str, *, by: str, comment: str = "", sequence: int | None = None) -> str:
-        """Somebody has done what was to be done. Only for an acknowledged alarm."""
+        """Confirm that the cause of an acknowledged alarm has been dealt with."""
         ...
 
     async def comment(self, name: str, text: str, *, by: str) -> str:
@@ -170,49 +172,49 @@ class Alarms(Protocol):
     async def shelve(
         self, name: str, *, for_ns: int | None, by: str, comment: str = "", once: bool = False
     ) -> str:
-        """Silence it for a bounded time; None for the longest time allowed. Longer is refused.
+        """Silence an alarm for `for_ns`, or for the maximum time if None. A longer time is rejected.
 
-        `once`: it ends sooner if the alarm clears.
+        With `once`, shelving ends early when the alarm clears.
         """
         ...
 
     async def unshelve(self, name: str, *, by: str, comment: str = "") -> str:
-        """End shelving before its time."""
+        """End the shelving of an alarm early."""
         ...
 
     async def take_out_of_service(self, name: str, *, by: str, comment: str = "") -> str:
-        """Silence it until it is returned to service. Its tag is read and sent as before."""
+        """Silence an alarm until it is returned to service. Its tag is still read and published."""
         ...
 
     async def return_to_service(self, name: str, *, by: str, comment: str = "") -> str:
-        """End `take_out_of_service`."""
+        """Return an out-of-service alarm to service."""
         ...
 
 
 class Fault(msgspec.Struct, frozen=True, kw_only=True):
-    """One fault that a device reports of itself."""
+    """A fault reported by a device."""
 
-    code: str  # the device's or the standard's own, the same each time: "spn 100 fmi 1", "emcy 8130"
-    text: str = ""  # for people; also said of a code that is known
+    code: str  # stable code defined by the device or the standard: "spn 100 fmi 1", "emcy 8130"
+    text: str = ""  # human-readable description, also given for known codes
     priority: AlarmPriority = AlarmPriority.MEDIUM
-    value: AlarmValue = None  # what the device says beside the code, such as an occurrence count
+    value: AlarmValue = None  # additional data from the device, such as an occurrence count
     source_time_ns: int | None = None  # the device's time; None if it gave none
 
 
 @runtime_checkable
 class ReportedAlarms(Protocol):
-    """Takes faults that devices report by themselves. Called in the event loop; never blocks."""
+    """Receiver of the faults that devices report. Called in the event loop; never blocks."""
 
     def report(self, device: str, faults: Collection[Fault], *, part: str = "") -> None:
-        """The whole set that a device reports now. What is in it is active; what left it has cleared.
+        """Report the complete set of a device's active faults. Faults missing from it have cleared.
 
-        Report the same set as often as it comes: only changes count. `part` separates sets of one device that
-        come by themselves, such as those of several controllers; each part replaces only its own.
+        Repeating the same set has no effect. `part` distinguishes independently reported sets of one device,
+        such as those of several controllers; each call replaces only its own part.
         """
         ...
 
     def lost(self, device: str) -> None:
-        """The device does not answer. Its faults stay as they are, with the quality `bad/comm-lost`."""
+        """Report that the device is unreachable. Its faults keep their state, with quality `bad/comm-lost`."""
         ...
 
 
@@ -248,26 +250,29 @@ class FaultReportingLink(Protocol):
 
     @property
     def fault_devices(self) -> Collection[str]:
-        """Devices that do, or the `link_source` of the link itself; without any, no engine is needed."""
+        """The devices that report faults, or the link's own `link_source`.
+
+        If empty, no alarm engine is needed.
+        """
         ...
 
 
 @runtime_checkable
 class FaultReportingDriver(Protocol):
-    """A driver or server that hands over faults: its own, or those that devices report by themselves."""
+    """A driver or server that reports its own faults or those of its devices."""
 
     def report_faults_to(self, alarms: ReportedAlarms) -> None:
-        """Sets where faults go. Called once, before `run`, if `fault_devices` is not empty."""
+        """Set the receiver of faults. Called once, before `run`, if `fault_devices` is not empty."""
         ...
 
 
 @runtime_checkable
 class AlarmServer(Protocol):
-    """A `PointServer` whose clients see alarms."""
+    """A `PointServer` that exposes alarms to its clients."""
 
     def serve_alarms(self, alarms: Alarms) -> None:
-        """Sets where alarms come from. Called before `run` if the configuration has alarms.
+        """Set the alarm engine. Called before `run` if the configuration has alarms.
 
-        Otherwise it is called by the reload that brings the first ones. Without this call there are none.
+        Otherwise it is called by the reload that adds the first alarms. Until then the server has no alarms.
         """
         ...

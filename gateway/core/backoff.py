@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, TypeVar
 
-_DOUBLINGS_MAX: Final = 64  # beyond every limit, and far from a float's overflow
+_DOUBLINGS_MAX: Final = 64  # enough to exceed any limit without overflowing a float
 
 Delay = TypeVar("Delay", int, float)
 

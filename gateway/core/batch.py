@@ -14,7 +14,7 @@ from gateway.core.quality import GOOD, Quality
 
 
 class Kind(enum.IntEnum):
-    """Kind of a batch. Events may repeat a point; no deadband or rate limit leaves any of them out."""
+    """The kind of a batch. Events may repeat a point, and are never filtered by a deadband or rate limit."""
 
     SCAN = 0
     EVENT = 1
@@ -28,7 +28,7 @@ class Cause(enum.IntEnum):
     EVENT = 1
     INTERROGATION = 2
     INTEGRITY = 3
-    HISTORY = 4  # read late from what the device has recorded: it says nothing about now
+    HISTORY = 4  # read later from the device's history; does not reflect the current state
 
 
 Times: TypeAlias = int | tuple[int | None, ...] | None
@@ -57,11 +57,12 @@ class Batch(msgspec.Struct, kw_only=True, gc=False):
     source_time_ns: Times = None
     time_quality: Quality | tuple[Quality, ...] = GOOD
     native: int | tuple[int | None, ...] | None = None  # the protocol's own quality bits, as received
-    epoch: int = 0  # run of the gateway; 0 until the hub has numbered the batch
+    epoch: int = 0  # identifies the gateway run; 0 until the hub has numbered the batch
     seq: int = 0
     missing: int | tuple[int, ...] = 0  # how many values of the point were removed from the backlog before it
     dated_ns: int | None = None  # `received_ns`, corrected after the clock was synchronised
-    unlike: tuple[Value, ...] | None = None  # values read before, from which each of these differs
+    # previously read values, each known to differ from the corresponding entry of `values`
+    unlike: tuple[Value, ...] | None = None
     read_ns: tuple[int, ...] | None = None  # when each point of the layout was last received
     is_late: bool = False  # `Cause.HISTORY`, but new events: alarms and calculated tags must see them
 
@@ -89,11 +90,11 @@ class Batch(msgspec.Struct, kw_only=True, gc=False):
             )
 
     def quality_column(self) -> tuple[Quality, ...]:
-        """A quality for each value."""
+        """Return the qualities as a tuple with one entry per value."""
         return self.quality if isinstance(self.quality, tuple) else (self.quality,) * len(self.values)
 
 
 @lru_cache(maxsize=64)
 def all_columns(count: int) -> tuple[int, ...]:
-    """`Batch.columns` of events of each point of a layout: layouts of the same length share it."""
+    """Return the cached tuple `(0, ..., count - 1)`, used as `Batch.columns` for events of all points."""
     return tuple(range(count))

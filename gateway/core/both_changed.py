@@ -1,9 +1,8 @@
-"""What counts where several sides changed the same without knowing of each other: the same on every side.
+"""Deterministic conflict resolution for concurrent changes to replicated values.
 
-Objects, and with `set` also lists, are kept in parts, each a path of its own: an object has its fields below
-it, a list its elements. What holds them has a path, too, with an empty object or list: without it they do not
-count, so that nothing is left of an object that one side removed and the other one changed. Of a sum each
-site keeps what it added.
+Objects (and lists, under the rule `set`) are split into one path per field or element. The container has its
+own path, which holds an empty object or list. Children are ignored without it, so nothing remains of an
+object that one site removed while another changed it. For a sum, each site stores its own contribution.
 """
 
 from __future__ import annotations
@@ -22,30 +21,32 @@ from gateway.core.replica import PATH_CHARACTERS_MAX, Change, Changes, Replica
 BothChanged: TypeAlias = Literal["newest", "gateway", "cloud", "fields", "sum", "set", "ask"]
 IN_PARTS: Final = frozenset({"fields", "set", "sum"})
 CLOUD: Final = "cloud"
-CLOUD_OF: Final = "cloud-of-"  # begins the site of who wants something and numbers nothing
-ELEMENT: Final = "~2"  # begins the name of an element of a list: no field has it, see `_escaped`
-ELEMENT_CHARACTERS_MAX: Final = 64  # of its JSON; a longer one is named by its digest
+# prefix of the site name of a cloud client, which requests changes but does not number them
+CLOUD_OF: Final = "cloud-of-"
+ELEMENT: Final = "~2"  # prefix of a list element's name; cannot occur in a field name, see `_escaped`
+ELEMENT_CHARACTERS_MAX: Final = 64  # length of an element's JSON; a longer element is named by its digest
 
 
 class Settled(msgspec.Struct, frozen=True):
-    """What a path comes to."""
+    """The value of a path after conflict resolution."""
 
-    value: Any  # None: there is none, or nobody has decided yet
-    at_ms: int  # its last change
+    value: Any  # None if there is no value, or the conflict is still unresolved
+    at_ms: int  # time of the last change
     site: str
-    choices: tuple[Change, ...] = ()  # with `ask`: among which somebody must decide
+    # with the rule `ask`: the conflicting versions that a user must choose from
+    choices: tuple[Change, ...] = ()
 
 
 def is_gateway(site: str) -> bool:
-    """Gateways have a / in their names, all others have none."""
+    """Return whether a site name belongs to a gateway. Only gateway names contain a slash."""
     return "/" in site
 
 
 def read(replica: Replica, path: str, rule: BothChanged, *, unites: bool = False) -> Settled | None:
-    """The value of a path, or None where it is not there.
+    """Return the resolved value of a path, or None if it does not exist.
 
-    `unites`: a new object or list does not hide older parts that its writer had not seen, and a sum that
-    overflows is its last share. All sides of a replica must use the same setting.
+    With `unites`, a new object or list does not hide older parts that its writer had not seen, and a sum that
+    overflows resolves to its last share. All sides of a replica must use the same setting.
     """
     if rule not in IN_PARTS:
         return _settled(replica.changes(path), rule)
@@ -70,16 +71,16 @@ def _finite(changes: Changes) -> Changes:
 
 
 def read_all(replica: Replica, part: str, rule: BothChanged) -> Iterator[tuple[str, Settled]]:
-    """By name, everything that is there in a part such as `documents`."""
+    """Yield the name and resolved value of each entry in a section such as `documents`."""
     names: dict[str, dict[str, Changes]] = {}
     for path in replica:
         if path.startswith(f"{part}/"):
             name, slash, rest = path[len(part) + 1 :].partition("/")
             names.setdefault(name, {})[slash + rest] = replica.changes(path)
     for name, leaves in names.items():
-        found = _joined(leaves, rule) if rule in IN_PARTS else _settled(leaves.get("", ()), rule)
-        if found is not None:
-            yield name, found
+        resolved = _joined(leaves, rule) if rule in IN_PARTS else _settled(leaves.get("", ()), rule)
+        if resolved is not None:
+            yield name, resolved
 
 
 def write(
@@ -93,78 +94,93 @@ def write(
     decides: bool = True,
     unites: bool = False,
 ) -> None:
-    """Give a path a value; None removes it. Parts that stay the same are not changed.
+    """Set the value of a path; None removes it. Unchanged parts are not rewritten.
 
-    `decides`: it replaces what others said. Without, that stays beside it, for the rule to judge.
-    `unites`: as for `read`.
+    With `decides`, the value replaces the versions of other sites. Otherwise they are kept and the rule
+    resolves the conflict. For `unites`, see `read`.
     """
     if rule not in IN_PARTS:
         new, removed = ({}, [path]) if value is None else ({path: value}, [])
         replica.write(new, now_ms, removed=removed, adds=() if decides else (path,), site=site)
         return
-    shown = read(replica, path, rule, unites=unites)  # without parts that something newer has replaced
+    current = read(replica, path, rule, unites=unites)  # excludes parts that a newer change replaced
     new = _paths(path, value, rule)
-    counting = {} if shown is None else _paths(path, shown.value, rule)
+    counting = {} if current is None else _paths(path, current.value, rule)
     before = {
-        one: counting.get(one) if unites and rule == "sum" else found.value
-        for one in _parts(replica, path)
-        if (found := _settled(replica.changes(one), rule)) is not None
+        subpath: counting.get(subpath) if unites and rule == "sum" else resolved.value
+        for subpath in _parts(replica, path)
+        if (resolved := _settled(replica.changes(subpath), rule)) is not None
     }
-    same = [one for one in before.keys() & counting.keys() & new.keys() if is_same(before[one], new[one])]
-    changed = {one: leaf for one, leaf in new.items() if one not in same}
-    anew = [f"{one}/" for one, leaf in changed.items() if leaf in ({}, [])]  # with all that is in them
-    if anew:
-        changed |= {one: leaf for one, leaf in new.items() if one.startswith(tuple(anew))}
+    same = [
+        subpath
+        for subpath in before.keys() & counting.keys() & new.keys()
+        if is_same(before[subpath], new[subpath])
+    ]
+    changed = {subpath: leaf for subpath, leaf in new.items() if subpath not in same}
+    # their contents are rewritten too
+    new_containers = [f"{subpath}/" for subpath, leaf in changed.items() if leaf in ({}, [])]
+    if new_containers:
+        changed |= {
+            subpath: leaf for subpath, leaf in new.items() if subpath.startswith(tuple(new_containers))
+        }
     sums = []
-    for one, leaf in changed.items() if rule == "sum" else ():
-        others = [other for other in replica.changes(one) if other.site != (site or replica.site)]
+    for subpath, leaf in changed.items() if rule == "sum" else ():
+        others = [other for other in replica.changes(subpath) if other.site != (site or replica.site)]
         added = [other.value for other in others if not other.is_removed]
-        if all(map(is_number, (leaf, *added))) and not overflows(replica.changes(one)):
+        if all(map(is_number, (leaf, *added))) and not overflows(replica.changes(subpath)):
             share = _sum([leaf, *[-other for other in added]])
             if _is_storable(share):  # otherwise the value replaces all shares
-                changed[one] = share
-                sums.append(one)
-    gone = [one for one in before if one not in new]
-    if changed or gone:
-        holders = [path[:place] for path in changed for place, sign in enumerate(path) if sign == "/"]
-        replica.write(changed, now_ms, removed=gone, adds=sums, above=holders, site=site)
+                changed[subpath] = share
+                sums.append(subpath)
+    removed_paths = [subpath for subpath in before if subpath not in new]
+    if changed or removed_paths:
+        holders = [path[:index] for path in changed for index, sign in enumerate(path) if sign == "/"]
+        replica.write(changed, now_ms, removed=removed_paths, adds=sums, above=holders, site=site)
 
 
 def write_whole(replica: Replica, path: str, rule: BothChanged, now_ms: int) -> None:
-    """Keep a value in one piece, which every rule can read, before another one than `rule` applies."""
-    found = read(replica, path, rule)
-    if found is not None:
-        removed = [one for one in _parts(replica, path) if one != path]
-        replica.write({path: found.value}, now_ms, removed=removed)
+    """Rewrite a value as a single path, which every rule can read, before switching from `rule` to another
+    rule.
+    """
+    resolved = read(replica, path, rule)
+    if resolved is not None:
+        removed = [subpath for subpath in _parts(replica, path) if subpath != path]
+        replica.write({path: resolved.value}, now_ms, removed=removed)
 
 
 def is_alike(one: Any, other: Any, rule: BothChanged) -> bool:
-    """Whether two values are the same by a rule: the order of a list does not matter to `set`."""
+    """Return whether two values are equal under a rule. The rule `set` ignores list order."""
     return one == other or (rule == "set" and _split(one, rule) == _split(other, rule))
 
 
 def names_of(choices: Collection[Change]) -> dict[str, Change]:
-    """By a name that people can type, the versions among which they choose: `gw-1`, `cloud`."""
-    short = [CLOUD if one.site.startswith(CLOUD_OF) else one.site.partition("/")[0] for one in choices]
+    """Map a short name that users can type, such as `gw-1` or `cloud`, to each conflicting version."""
+    short = [
+        CLOUD if change.site.startswith(CLOUD_OF) else change.site.partition("/")[0] for change in choices
+    ]
     return {
-        name if short.count(name) == 1 else one.site: one for name, one in zip(short, choices, strict=True)
+        name if short.count(name) == 1 else change.site: change
+        for name, change in zip(short, choices, strict=True)
     }
 
 
 def _settled(changes: Changes, rule: BothChanged) -> Settled | None:
-    there = [one for one in changes if not one.is_removed]
-    if not there:
+    live_changes = [change for change in changes if not change.is_removed]
+    if not live_changes:
         return None
     last = changes[-1]
     if rule == "sum":
-        others = [one for one in there if not is_number(one.value)]
+        others = [change for change in live_changes if not is_number(change.value)]
         if not others:
-            return Settled(_sum([one.value for one in there]), last.number, last.site)
-        last = others[-1]  # it replaced a number, of which others know only their share
-    if rule == "ask" and any((one.value, one.is_removed) != (last.value, last.is_removed) for one in changes):
+            return Settled(_sum([change.value for change in live_changes]), last.number, last.site)
+        # a non-numeric value replaced the sum, of which the other sites hold only their shares
+        last = others[-1]
+    if rule == "ask" and any(
+        (change.value, change.is_removed) != (last.value, last.is_removed) for change in changes
+    ):
         return Settled(None, last.number, last.site, changes)
     if rule in {"gateway", "cloud"}:
-        preferred = [one for one in changes if is_gateway(one.site) is (rule == "gateway")]
+        preferred = [change for change in changes if is_gateway(change.site) is (rule == "gateway")]
         last = preferred[-1] if preferred else last
     return None if last.is_removed else Settled(last.value, last.number, last.site)
 
@@ -184,14 +200,14 @@ def is_same(one: Any, other: Any) -> bool:
 
 
 def _sum(values: Collection[int | float]) -> int | float:
-    """As people add: 0.1 and 0.2 are 0.3."""
-    if all(isinstance(one, int) for one in values):
+    """Add numbers in decimal arithmetic, so that 0.1 + 0.2 is 0.3."""
+    if all(isinstance(number, int) for number in values):
         return sum(values)
-    return float(sum([Decimal(repr(one)) for one in values]))
+    return float(sum([Decimal(repr(number)) for number in values]))
 
 
 def _parts(replica: Replica, path: str) -> Iterator[str]:
-    return iter([one for one in replica if one == path or one.startswith(f"{path}/")])
+    return iter([subpath for subpath in replica if subpath == path or subpath.startswith(f"{path}/")])
 
 
 def _paths(path: str, value: Any, rule: BothChanged) -> dict[str, Any]:
@@ -199,48 +215,55 @@ def _paths(path: str, value: Any, rule: BothChanged) -> dict[str, Any]:
     return {path + rest: leaf for rest, leaf in leaves.items()}
 
 
-def _split(value: Any, rule: BothChanged, room: int = PATH_CHARACTERS_MAX) -> dict[str, Any]:
-    """By the rest of the path. What has names that are no part of a path, or too long ones, stays whole."""
+def _split(value: Any, rule: BothChanged, length_max: int = PATH_CHARACTERS_MAX) -> dict[str, Any]:
+    """Split a value into leaves, keyed by relative path.
+
+    An object with unprintable or overlong field names is not split.
+    """
     if isinstance(value, list) and rule == "set":
-        return {"": [], **{f"/{_element(one)}": one for one in value}}
+        return {"": [], **{f"/{_element(element)}": element for element in value}}
     if not isinstance(value, dict):
         return {"": value}
-    found: dict[str, Any] = {"": {}}
-    for field, own in value.items():
+    leaves: dict[str, Any] = {"": {}}
+    for field, field_value in value.items():
         name = f"/{_escaped(field)}"
-        inner = _split(own, rule, room - len(name))
-        if not name.isprintable() or max(map(len, inner)) + len(name) > room:
+        inner = _split(field_value, rule, length_max - len(name))
+        if not name.isprintable() or max(map(len, inner)) + len(name) > length_max:
             return {"": value}
-        found |= {name + rest: leaf for rest, leaf in inner.items()}
-    return found
+        leaves |= {name + rest: leaf for rest, leaf in inner.items()}
+    return leaves
 
 
 def _joined(
     leaves: Mapping[str, Changes], rule: BothChanged, since: int = 0, *, unites: bool = False
 ) -> Settled | None:
-    """What is older than `since` was replaced by a whole object or list."""
-    own = _settled(leaves.get("", ()), rule)
-    if own is None or own.at_ms < since:
+    """Reassemble a value from its leaves, ignoring those older than `since`, which a whole object or list
+    replaced.
+    """
+    root = _settled(leaves.get("", ()), rule)
+    if root is None or root.at_ms < since:
         return None
-    is_list = rule == "set" and own.value == []
-    if len(leaves) == 1 or not (is_list or isinstance(own.value, dict)):
-        return own
+    is_list = rule == "set" and root.value == []
+    if len(leaves) == 1 or not (is_list or isinstance(root.value, dict)):
+        return root
     groups: dict[str, dict[str, Changes]] = {}
     for rest, changes in leaves.items():
         if rest:
             name, slash, inner = rest[1:].partition("/")
             groups.setdefault(name, {})[slash + inner] = changes
-    since = 0 if unites and not own.value else own.at_ms
-    found = {
-        name: one
+    since = 0 if unites and not root.value else root.at_ms
+    children = {
+        name: child
         for name, inside in groups.items()
         if name.startswith(ELEMENT) is is_list
-        and (one := _joined(inside, rule, since, unites=unites)) is not None
+        and (child := _joined(inside, rule, since, unites=unites)) is not None
     }
-    last = max([own, *found.values()], key=lambda one: (one.at_ms, one.site))
+    last = max([root, *children.values()], key=lambda child: (child.at_ms, child.site))
     if is_list:
-        return Settled(sorted([one.value for one in found.values()], key=_place), last.at_ms, last.site)
-    fields = {**own.value, **{_plain(name): one.value for name, one in found.items()}}
+        return Settled(
+            sorted([child.value for child in children.values()], key=_place), last.at_ms, last.site
+        )
+    fields = {**root.value, **{_plain(name): child.value for name, child in children.items()}}
     return Settled(dict(sorted(fields.items())), last.at_ms, last.site)
 
 
@@ -252,13 +275,13 @@ def _element(value: Any) -> str:
 
 
 def _place(value: Any) -> tuple[bool, float, str]:
-    """Numbers first, then texts."""
+    """Return the sort key of a list element: numbers first, then other values."""
     is_numeric = is_number(value)
     return not is_numeric, value if is_numeric else 0, json.dumps(value, sort_keys=True)
 
 
 def _escaped(name: str) -> str:
-    """As in a JSON Pointer, RFC 6901."""
+    """Escape a name as in a JSON Pointer (RFC 6901)."""
     return name.replace("~", "~0").replace("/", "~1")
 
 

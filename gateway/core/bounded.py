@@ -1,4 +1,4 @@
-"""Limits of queues, buffers and memories: how full each one is, its limit, and what it lost."""
+"""Metrics of bounded queues, buffers and caches: depth, limit and overflow count."""
 
 from __future__ import annotations
 
@@ -6,10 +6,11 @@ import msgspec
 
 
 class Bound(msgspec.Struct, frozen=True, kw_only=True):
-    """One kind of queue, buffer or memory. Declared once, as a constant of the module that owns it.
+    """Description of one kind of bounded queue, buffer or cache, declared as a constant in the module that
+    owns it.
 
-    Its metrics are `gateway_<noun>_<unit>`, `gateway_<noun>_limit_<unit>` and, if anything can exceed the
-    limit, `gateway_<noun>_<lost>_<lost_unit>_total`. Only what is counted as `dropped` is lost.
+    Its metrics are `gateway_<noun>_<unit>`, `gateway_<noun>_limit_<unit>` and, if it can overflow,
+    `gateway_<noun>_<lost>_<lost_unit>_total`. Only items counted as `dropped` are lost.
     """
 
     noun: str
@@ -23,7 +24,7 @@ class Bound(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def depth_name(self) -> str:
-        """Name of the metric for its content."""
+        """The name of the metric for the current depth."""
         return f"gateway_{self.noun}_{self.unit}"
 
     @property
@@ -37,12 +38,12 @@ class Bound(msgspec.Struct, frozen=True, kw_only=True):
         return f"gateway_{self.noun}_{self.lost}_{self.lost_unit or self.unit}_total" if self.lost else ""
 
     def at(self, depth: int, limit: int, lost: int = 0, *labels: str) -> Level:
-        """The current level. `lost`: counter since the start."""
+        """Return a `Level` with the current depth. `lost` is the overflow count since startup."""
         return Level(bound=self, depth=depth, limit=limit, lost=lost, labels=labels)
 
 
 class Level(msgspec.Struct, frozen=True, kw_only=True):
-    """How full a queue, buffer or memory is now. `labels` has the values for the names in `bound.labels`."""
+    """The current depth of a queue, buffer or cache. `labels` has the values for the names in `bound.labels`."""
 
     bound: Bound
     depth: int
@@ -51,5 +52,5 @@ class Level(msgspec.Struct, frozen=True, kw_only=True):
     labels: tuple[str, ...] = ()
 
     def of(self, *owner: str) -> Level:
-        """The same with the owner's labels in front."""
+        """Return a copy with the owner's labels prepended."""
         return msgspec.structs.replace(self, labels=(*owner, *self.labels))

@@ -1,4 +1,4 @@
-"""Remembers who has used a listener lately, so that a change which shuts a client out can be rolled back."""
+"""Tracks a listener's recent clients, so that a configuration change that locks one out can be rolled back."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.components import Entrance
 
 RECENT_NS: Final = 600 * NS_PER_S  # a client may reconnect for each request
-_HOSTS_REMEMBERED: Final = 256  # besides those that are connected
+_HOSTS_REMEMBERED: Final = 256  # in addition to the connected hosts
 
 T = TypeVar("T")
 

@@ -7,13 +7,14 @@ from typing import Final, Protocol
 UNSYNCHRONISED: Final = (
     "our clock is not synchronised (without a time server: `journal: {unsynchronised: trust}`)"
 )
-"""Reason for refusing what needs the true time, with the setting that helps."""
+"""Rejection reason for operations that need a synchronised clock. It names the setting that overrides this.
+"""
 
 NS_PER_S: Final = 1_000_000_000
 
 
 class Clock(Protocol):
-    """Gives the time. Timers use `monotonic_ns`, so that a changed wall clock does not affect them."""
+    """A time source. Timers use `monotonic_ns`, so that wall clock changes do not affect them."""
 
     def wall_ns(self) -> int:
         """Nanoseconds since 1970-01-01 UTC. Can jump forwards and backwards."""
@@ -36,5 +37,5 @@ class TrustedClock:
         self.monotonic_ns = clock.monotonic_ns
 
     def is_synchronised(self) -> bool:
-        """As `Clock.is_synchronised`."""
+        """Return True: this clock is always trusted."""
         return True

@@ -1,4 +1,4 @@
-"""Values that are kept for long and seldom read, in a quarter of their room."""
+"""Compact storage for long-lived, rarely read float values, using a quarter of the memory."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Any, Final
 
 from gateway.core.point import Value
 
-FEWEST: Final = 16  # values: the view of their bytes takes as much as ten of them
+FEWEST: Final = 16  # minimum number of values; the memoryview itself costs as much as ten floats
 
 
 def compact(values: Sequence[Value]) -> Sequence[Value]:
-    """The same values. Floats take 8 bytes each instead of 32; others stay as they are.
+    """Return the values packed at 8 bytes each instead of 32 if all are floats, otherwise unchanged.
 
-    Two who ask for the same values one after the other share the answer.
+    Consecutive calls with the same values share one result.
     """
     if len(values) < FEWEST or set(map(type, values)) != {float}:
         return values

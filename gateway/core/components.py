@@ -24,13 +24,13 @@ class ComponentKind(enum.StrEnum):
 
     LINK = "link"
     SERVER = "server"
-    SOURCE = "source"  # of documents
+    SOURCE = "source"  # document source
     JOURNAL = "journal"
     UPLINK = "uplink"
-    DESTINATION = "destination"  # of documents
-    RECIPIENT = "recipient"  # of notifications
+    DESTINATION = "destination"  # document destination
+    RECIPIENT = "recipient"  # notification recipient
     INDEX = "index"
-    MEMBER = "member"  # of a cluster
+    MEMBER = "member"  # cluster member
     REPLICA = "replica"
     SITE = "site"
     SERVICE = "service"  # a part as a whole; the model adds one for each part
@@ -83,14 +83,15 @@ class Component(msgspec.Struct, frozen=True, kw_only=True):
 
     pending: int = 0  # accepted work that should be progressing now; excludes work that is held on purpose
     unit: str = "items"  # what `pending` counts, in the plural
-    pending_age_ns: int = 0  # of the oldest pending work, if known; reveals progress that is too slow
+    pending_age_ns: int = 0  # age of the oldest pending work, if known; reveals progress that is too slow
     progress: int | None = None  # any counter that changes when work completes; the model records when
     progress_ns: int | None = None  # instead of `progress`: the monotonic time of the last completed work
     stall_ns: int = STALL_NS
 
     tasks: tuple[str, ...] = ()  # names of its supervised tasks, so that their crashes are attributed to it
     listener: ListenerLoad | None = None
-    depends_on: tuple[str, ...] = ()  # ids of components; while one of them fails, a stall here is its fault
+    # component ids; while one of them fails, a stall here is attributed to it
+    depends_on: tuple[str, ...] = ()
     is_blocked: bool = False  # its attempts fail in a dependency; it is ok, and `message` is about it
     is_vital: bool = False  # only a restart ends a lasting stall or a crash loop of it, so `/livez` fails
 

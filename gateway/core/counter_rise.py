@@ -36,7 +36,7 @@ class Rise(NamedTuple):
     has_value: bool = True  # false while it holds only what was carried over from an earlier span
     # Steps before the first decrease that dwarf the rise since `first`. Each may undo an earlier drop.
     bursts: tuple[Step, ...] = ()
-    peak: Any = None  # the readings before and after the last decrease
+    peak: Any = None  # the readings before (`peak`) and after (`trough`) the last decrease
     trough: Any = None
 
 

@@ -9,14 +9,14 @@ from collections.abc import Sequence
 from operator import sub
 from typing import Any, Final
 
-RESET_BELOW: Final = 0.9  # of the previous value; a smaller drop is a correction, and is subtracted
-NOISE: Final = 0.001  # of the previous value; a larger drop is implausible
+RESET_BELOW: Final = 0.9  # fraction of the previous value; a smaller drop is a correction, and is subtracted
+NOISE: Final = 0.001  # fraction of the previous value; a larger drop is implausible
 WRAP_PART: Final = 16  # a wrap advances the counter by at most this part of its range
 LEAP_FACTOR: Final = 1000  # a rise by more than this multiple of the previous value is implausible...
 LEAP_MIN: Final = 1 << 24  # ...if it is also larger than this: a young counter multiplies quickly
 BURST_FACTOR: Final = 9  # a step back to the level before a drop is this much larger than the rise since
 WORD: Final = 1 << 16  # the error of a torn read, whose two registers are from different moments
-TORN_COUNTS: Final = 256  # what the counter may have counted meanwhile
+TORN_COUNTS: Final = 256  # maximum increase of the counter during a torn read
 _SCALES: Final = (1, 10, 100, 1000)  # divisors at which torn reads and markers are recognised
 _RANGES: Final = tuple(
     (low, low + (1 << bits)) for bits in (16, 32, 64) for low in (0, -(1 << (bits - 1)))

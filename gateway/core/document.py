@@ -1,4 +1,4 @@
-"""A document: a message, a record or another file that passes through whole. Its content is never logged."""
+"""Documents: messages, records or files that are forwarded as a unit. Their content is never logged."""
 
 from __future__ import annotations
 
@@ -41,26 +41,29 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, repr_omit_defaults=Tru
 
     @classmethod
     def of(cls, type_: str, data: bytes, *, received_ns: int = 0) -> Document:
-        """A document with these bytes."""
+        """Create a document from its bytes."""
         digest = hashlib.sha256(data).hexdigest()
         return cls(type=type_, digest=digest, size_bytes=len(data), data=data, received_ns=received_ns)
 
     def __repr__(self) -> str:
-        """Without its content, so that patients' data are not logged by accident."""
+        """Omit the content, so that patient data is not logged by accident."""
         return f"Document({self.type}, {self.size_bytes} bytes, {self.digest[:12]})"
 
 
 class Absent(enum.Enum):
-    """The document has nothing at this place. `None` means that the sender deleted the value."""
+    """Marker for a field that the document does not contain.
+
+    In contrast, `None` means that the sender deleted the value.
+    """
 
     ABSENT = "absent"
 
 
 ABSENT: Final = Absent.ABSENT
 Leaf: TypeAlias = str | bool | int | Decimal | None
-"""The value at one place of a document. Numbers keep their digits: 25.50 is not 25.5."""
+"""The value of one document field. Numbers keep their digits: 25.50 is not 25.5."""
 Select: TypeAlias = Callable[[Any], Leaf | Absent]
-"""(part) → the value at a place"""
+"""A function that returns the value of one field from a parsed document part."""
 
 
 @runtime_checkable
@@ -69,16 +72,16 @@ class HeadedKind(Protocol):
 
     @property
     def head_bytes(self) -> int:
-        """How much of it."""
+        """The number of leading bytes that `look` needs."""
         ...
 
 
 @runtime_checkable
 class AttachingKind(Protocol):
-    """A `DocumentKind` whose large documents are short ones with attachments in them."""
+    """A `DocumentKind` whose documents are large only because of embedded attachments."""
 
     def without_attachments(self, data: bytes) -> bytes:
-        """With only the beginning of each long text, and everything else at its place."""
+        """Return the document with each long text truncated and its structure unchanged."""
         ...
 
 
@@ -96,44 +99,47 @@ class StreamingKind(Protocol):
 
 @runtime_checkable
 class IndexedKind(Protocol):
-    """A `DocumentKind` of which some places are always kept beside the document, for queries."""
+    """A `DocumentKind` with fields that are always stored alongside the document, for queries."""
 
     @property
     def indexed(self) -> Sequence[str]:
-        """The places."""
+        """The paths of the indexed fields."""
         ...
 
 
 @runtime_checkable
 class BinaryKind(Protocol):
-    """A `DocumentKind` that is no text: cases of maps have its documents as place → text."""
+    """A binary `DocumentKind`.
+
+    Test cases of maps describe its documents as a mapping from field path to text.
+    """
 
     def example(self, texts: Mapping[str, str]) -> bytes:
-        """A document with these texts. Raises ValueError where one is at no place."""
+        """Build a document with these field values. Raises ValueError for an unknown field path."""
         ...
 
 
 @runtime_checkable
 class NodeKind(Protocol):
-    """A `DocumentKind` of which bodies of maps can take any piece: see `translate/body.py`.
+    """A `DocumentKind` whose nodes can be selected in the body of a map: see `translate/body.py`.
 
-    A node is a piece of a document: all of it, a segment, one repetition of a field, an item of a list.
-    Errors as for `DocumentKind`.
+    A node is the whole document, a segment, one repetition of a field, or a list item. Errors are raised as
+    for `DocumentKind`.
     """
 
     def nodes_of(self, data: bytes, each: str) -> Sequence[Any]:
-        """A node for each of `DocumentKind.parts`, in the same order."""
+        """Return a node for each result of `DocumentKind.parts`, in the same order."""
         ...
 
     def nodes(self, path: str) -> Callable[[Any], Sequence[Any]]:
-        """Compile a path to a function that finds the nodes there: `PID-3` the first one, `PID-3[*]` all.
+        """Compile a path to a function that finds its nodes: `PID-3` the first one, `PID-3[*]` all.
 
-        A path that begins with a dot is of the node itself, any other one of the document around it.
+        A path that starts with a dot is relative to the node; any other is relative to its document.
         """
         ...
 
     def value(self, node: Any) -> Leaf | Absent:
-        """What a node says, where it is a value."""
+        """Return the value of a leaf node."""
         ...
 
 
@@ -142,12 +148,17 @@ class BodyKind(Protocol):
     """A `DocumentKind` that is written from nested objects and lists."""
 
     def write_body(self, template: Any) -> Callable[[Any], bytes]:
-        """Check a template, and compile it to a function that makes a document from what it became."""
+        """Validate a template and compile it to a function that builds a document from the filled-in
+        template.
+        """
         ...
 
 
 Conversion: TypeAlias = Callable[[str], "Leaf | Absent"]
-"""(text) → what is written of it. Raises ValueError with what was expected; the place is added."""
+"""A function that converts a text to the output value.
+
+Raises ValueError with the expected format; the caller adds the field path.
+"""
 
 
 @runtime_checkable
@@ -156,16 +167,16 @@ class ConvertingKind(Protocol):
 
     @property
     def conversions(self) -> Mapping[str, Conversion]:
-        """Name → what it does."""
+        """The conversion functions by name."""
         ...
 
 
 class ShownField(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One field of a document, for people."""
+    """One field of a document, formatted for display."""
 
-    place: str  # `PID-5`, as maps and routes name it
+    place: str  # field path as used in maps and routes, such as `PID-5`
     text: str
-    name: str = ""  # `Patient name`, where it is known
+    name: str = ""  # descriptive name if known, such as `Patient name`
 
 
 class ShownPart(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -178,34 +189,36 @@ class ShownPart(msgspec.Struct, frozen=True, omit_defaults=True):
 
 @runtime_checkable
 class ReadableKind(Protocol):
-    """A `DocumentKind` whose documents people read as named fields, not as text."""
+    """A `DocumentKind` whose documents are displayed as named fields instead of raw text."""
 
     def readable(self, data: bytes) -> Sequence[ShownPart]:
-        """May block. `data` may end early. Raises ValueError, as `DocumentKind`."""
+        """Split a possibly truncated document into named fields for display. May block. Raises ValueError."""
         ...
 
 
 class DocumentKind(Protocol):
-    """Reads and writes one type of document, for routes and maps, which know no protocol.
+    """Reads and writes one document type, so that routes and maps are independent of the protocol.
 
-    All methods raise ValueError with a text for people. It names the place and what was expected there, never
-    what was found, because that may be a patient's.
+    All methods raise ValueError with a human-readable message. It names the field path and the expected
+    value, never the actual value, which may be patient data.
     """
 
     def parts(self, data: bytes, each: str) -> Sequence[Any]:
-        """Reads the document. `each` names a segment or a list, which gives a part each; empty: one part."""
+        """Parse a document into one part per occurrence of the segment or list `each`, or a single part if it
+        is empty.
+        """
         ...
 
     def split(self, data: bytes) -> Sequence[bytes]:
-        """The documents of a file that may have several, in their order; what is none stays whole."""
+        """Split a file into its documents, in order. Unrecognised content is returned unsplit."""
         ...
 
     def look(self, data: bytes) -> Any:
-        """The document as one part for `select`. For routing: it also reads documents with some errors."""
+        """Parse a document leniently as one part for `select`. Used for routing; tolerates some errors."""
         ...
 
     def title(self, part: Any) -> str:
-        """What a document is, without patients' data: `ADT^A01 4711 from LAB`."""
+        """Return a short description without patient data, such as `ADT^A01 4711 from LAB`."""
         ...
 
     def select(self, path: str) -> Select:
@@ -217,9 +230,11 @@ class DocumentKind(Protocol):
         ...
 
     def time_from(self, text: str) -> str:
-        """A time of this type in ISO 8601, with the same precision: 2026-01-31, 2026-01-31T08:00Z."""
+        """Convert a time from this type's format to ISO 8601 with the same precision: 2026-01-31,
+        2026-01-31T08:00Z.
+        """
         ...
 
     def time_to(self, text: str) -> str:
-        """The reverse."""
+        """Convert an ISO 8601 time to this document type's format."""
         ...

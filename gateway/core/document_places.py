@@ -1,4 +1,6 @@
-"""Places with the wildcard `[*]`, which routes and searches use to match any segment, repetition or item."""
+"""Field paths with the wildcard `[*]`, which routes and searches use to match any segment, repetition or
+item.
+"""
 
 from __future__ import annotations
 
@@ -28,9 +30,9 @@ class WildcardKind(Protocol):
 
 
 def compile_place(kind: DocumentKind, path: str) -> ReadPlace:
-    """Compile a place of a route or search. Raises ValueError if this type has no such place.
+    """Compile a field path of a route or search. Raises ValueError if the path is invalid for this type.
 
-    Fields are stored as text, so the field of a place with a wildcard is a JSON array of its distinct values.
+    Fields are stored as text, so a path with a wildcard yields a JSON array of its distinct values.
     """
     if WILDCARD in path:
         if isinstance(kind, WildcardKind):
@@ -46,17 +48,22 @@ def compile_place(kind: DocumentKind, path: str) -> ReadPlace:
 
 
 class DocumentFilter:
-    """The `where` of a route or search. Every place must match; a wildcard needs one matching value."""
+    """The `where` filter of a route or search.
+
+    Every field path must match; a wildcard needs one matching value.
+    """
 
     def __init__(self, wanted: Mapping[str, Sequence[str]]) -> None:
-        self._plain: Final = Where(one for one in wanted.items() if WILDCARD not in one[0])
-        self._wildcards: Final = {one[0]: Where([one]) for one in wanted.items() if WILDCARD in one[0]}
+        self._plain: Final = Where(condition for condition in wanted.items() if WILDCARD not in condition[0])
+        self._wildcards: Final = {
+            condition[0]: Where([condition]) for condition in wanted.items() if WILDCARD in condition[0]
+        }
 
     def matches(self, fields: Mapping[str, str]) -> bool:
         """Return whether a document with these fields, as `compile_place` reads them, is selected."""
-        for place, where in self._wildcards.items():
-            texts = _decode(fields[place]) if place in fields else [None]
-            if not any(where.takes({} if text is None else {place: text}) for text in texts):
+        for path, condition in self._wildcards.items():
+            texts = _decode(fields[path]) if path in fields else [None]
+            if not any(condition.takes({} if text is None else {path: text}) for text in texts):
                 return False
         return self._plain.takes(fields)
 

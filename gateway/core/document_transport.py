@@ -11,21 +11,22 @@ import msgspec
 from gateway.core.document import Document, DocumentKind
 from gateway.core.errors import LinkError, StorageError
 
-if TYPE_CHECKING:  # only named here, as in `driver`
+if TYPE_CHECKING:  # needed only for annotations
     from gateway.config.document_models import DestinationModel, SourceModel
 
 
 class HoldQueue(LinkError):
-    """For `DocumentDestination.send`: sending again does not help, and a person has to see to it.
+    """Raised by `DocumentDestination.send` when retrying cannot help and an operator must intervene.
 
-    The queue is held with this reason, which has no patients' data, until somebody releases it.
+    The queue is paused until an operator releases it. The reason must not contain patient data.
     """
 
 
-class ConfirmationFollows(Exception):  # no error: the next documents go on
-    """For `DocumentDestination.send`: the document is there, and only later it is known whether it stays.
+class ConfirmationFollows(Exception):  # not an error: sending continues with the next documents
+    """Raised by `DocumentDestination.send` when the document has arrived but will be accepted or rejected
+    later.
 
-    It waits for that, also hours. After a restart of the gateway it is sent again.
+    The wait can last hours. After a gateway restart the document is sent again.
     """
 
     def __init__(
@@ -56,22 +57,23 @@ class DocumentIntake(Protocol):
     ) -> None:
         """Store a document, or with `may_be_several` all documents in these bytes.
 
-        When this returns they are on disk. Acknowledge them, or delete the file, only then. `chunks` may
-        block and are read on a thread; `bytes` are all of it. `sender`: who brought them, for the
-        audit: an address. `is_repetition_possible`: the sender may repeat them because it missed the
-        acknowledgement. `label`: as `DocumentKind.title`, of a source that knows it already. Raises
-        `ValueError`, with a text for people, if they will never be accepted, and `StorageError` if the source
-        should try again later with all of them.
+        They are on disk when this returns; only then acknowledge them or delete the file. An iterable
+        `chunks` may block and is read in a thread. `sender` is the sender's address, for the audit log.
+        `is_repetition_possible` means that the sender may resend after a lost acknowledgement. `label` is the
+        `DocumentKind.title`, if the source already knows it.
+
+        Raises `ValueError` with a human-readable message if the documents are permanently rejected, and
+        `StorageError` if the source should retry all of them later.
         """
         ...
 
     def accept_short(
         self, data: bytes, *, sender: str, label: str, then: Callable[[StorageError | None], None]
     ) -> bool:
-        """As `accept`, for a short message that may be repeated, without the cost of a task.
+        """Store a short message that may be a duplicate, like `accept` but without the cost of a task.
 
-        `then` is called once it is on disk, or with why it will not be. False: nothing was done; `accept` it,
-        which may have to wait or says why it cannot be accepted.
+        `then` is called with None once it is on disk, or with the error. Returns False if nothing was done;
+        the caller then uses `accept`, which can wait or report the reason.
         """
         ...
 
@@ -108,40 +110,49 @@ class AcknowledgedAtSource(Protocol):
 
 
 class ArchivedDocument(msgspec.Struct, frozen=True, kw_only=True):
-    """A document that is still there."""
+    """A document that is still stored in the archive."""
 
-    id: str  # as people type it
-    fields: Mapping[str, str]  # texts at the places that its type keeps: see `IndexedKind`
+    id: str  # the id as users enter it
+    fields: Mapping[str, str]  # values of the indexed fields: see `IndexedKind`
 
 
 @runtime_checkable
 class DocumentArchive(Protocol):
-    """A `DocumentIntake` that also gives documents back. Its methods block, for any thread."""
+    """A `DocumentIntake` that can also retrieve documents.
+
+    Its methods block and may be called from any thread.
+    """
 
     def archived(self, *, after: str) -> Iterator[ArchivedDocument]:
-        """Those of its type behind a document, oldest first; `after` empty: all. Raises `StorageError`."""
+        """Yield the documents of this type newer than `after` (all if empty), oldest first.
+
+        Raises `StorageError`.
+        """
         ...
 
     def content(self, document: str, *, by: str = "") -> Iterator[bytes]:
-        """Its bytes. `by`: who gets them, for the audit. Raises `StorageError` where it is gone."""
+        """Yield a document's bytes, auditing `by` as the reader.
+
+        Raises `StorageError` if it no longer exists.
+        """
         ...
 
     def searched(self, places: Sequence[str], *, by: str) -> None:
-        """For the audit: somebody looked for text at these places."""
+        """Record in the audit log that `by` searched these fields."""
         ...
 
 
 @runtime_checkable
 class AccessAudit(Protocol):
-    """A `DocumentIntake` that writes down who looks at what, before anybody sees it."""
+    """A `DocumentIntake` that records each access in the audit log before data is disclosed."""
 
     async def accessed(
         self, did: str, *, by: str, resources: Sequence[str] = (), places: Sequence[str] = ()
     ) -> None:
-        """On disk when this returns. Raises `StorageError`: then it must not be shown.
+        """Persist an audit record of an access. On `StorageError`, the data must not be disclosed.
 
-        `did`: read, search, create or update. `resources`: names without a patient's data. `places`: by what
-        was searched.
+        `did` is read, search, create or update. `resources` are names without patient data. `places` are the
+        fields that were searched.
         """
         ...
 
@@ -150,14 +161,14 @@ class OutgoingDocument(msgspec.Struct, frozen=True, kw_only=True):
     """One document for one destination."""
 
     id: str  # stays the same if the document is sent again after a lost acknowledgement
-    origin: str = ""  # also if somebody has it sent again later
+    origin: str = ""  # stays the same even if an operator resends the document later
     document: Document
-    label: str  # what it is, without patients' data
-    file_name: str  # name of the file as which it came; may contain a patient's name
-    topic: bytes = b""  # as the map says that wrote it
+    label: str  # short description without patient data
+    file_name: str  # original file name; may contain a patient's name
+    topic: bytes = b""  # topic set by the map that produced the document
     may_be_repeated: bool  # the destination may have it already
     chunks: Callable[[], Iterator[bytes]]  # its bytes; blocks, and raises `StorageError`
-    file: Path | None = None  # has just these bytes, as stored: to be read or linked, never changed
+    file: Path | None = None  # a stored file with exactly these bytes; may be read or linked, never modified
 
 
 class DocumentSource(Protocol):
@@ -165,7 +176,7 @@ class DocumentSource(Protocol):
 
     @property
     def trouble(self) -> str:
-        """Why no documents can arrive now, without patients' data; empty while they can."""
+        """The reason why no documents can arrive, without patient data; empty if the source works."""
         ...
 
     async def run(self, intake: DocumentIntake) -> None:
@@ -173,7 +184,7 @@ class DocumentSource(Protocol):
         ...
 
     def close(self) -> None:
-        """Called when it will not run again."""
+        """Release resources. Called when the source will not run again."""
         ...
 
 
@@ -183,7 +194,7 @@ class CountingTransport(Protocol):
 
     @property
     def counters(self) -> Mapping[str, int]:
-        """Since the start: what, in words for people → how often."""
+        """Event counts since startup, keyed by a human-readable description."""
         ...
 
 
@@ -193,16 +204,18 @@ class RefusingSource(Protocol):
 
     @property
     def refused(self) -> int:
-        """How many since the start."""
+        """The number of documents rejected since startup."""
         ...
 
 
 @runtime_checkable
 class KeepsRefusals(Protocol):
-    """A `DocumentDestination` that keeps what the other system said when it refused a document."""
+    """A `DocumentDestination` that stores the remote system's responses to rejected documents."""
 
     def refusals(self, document: str) -> Sequence[str]:
-        """Texts for who may look at the document: they may quote it. `document`: as people type its id.
+        """Return the rejection messages for a document id.
+
+        They may quote the document, so they need the same access rights.
 
         Blocks. Raises `OSError`.
         """
@@ -221,7 +234,7 @@ class DocumentDestination(Protocol):
         ...
 
     def close(self) -> None:
-        """Called when nothing more will be sent."""
+        """Release resources. Called when nothing more will be sent."""
         ...
 
 
@@ -242,10 +255,10 @@ class OrdersDocuments(Protocol):
 
 @runtime_checkable
 class LooksIntoDocuments(Protocol):
-    """A `DocumentDestination` that reads what it gets."""
+    """A `DocumentDestination` that parses the documents it sends."""
 
     def read_with(self, types: Mapping[str, DocumentKind]) -> None:
-        """Type of documents → who reads them. Called once, before `send`."""
+        """Set the parser for each document type. Called once, before `send`."""
         ...
 
 

@@ -1,4 +1,4 @@
-"""The populated values of a document, and patterns for their places. Used to find what a map drops."""
+"""The populated values of a document, and patterns for their field paths. Used to find what a map drops."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ _PLACE: Final = re.compile(rf"{_STEP}(?:[-.]{_STEP})*", re.ASCII)
 
 
 class Step(NamedTuple):
-    """One level of a place: a segment, field, component, element or attribute."""
+    """One level of a field path: a segment, field, component, element or attribute."""
 
     name: str
-    position: int | None = None  # among its repetitions, counted as the format counts them
+    position: int | None = None  # index among its repetitions, numbered as the format does
 
 
 class PopulatedValue(NamedTuple):
     """The smallest piece of a document that has a value."""
 
-    place: str  # for people: `OBX[2]-5.1`
+    place: str  # human-readable field path: `OBX[2]-5.1`
     steps: tuple[Step, ...]  # for patterns
     text: str
     replaced: Callable[[str], bytes]  # (text) → the document with that text here. May raise ValueError
@@ -56,14 +56,14 @@ class _StepPattern(NamedTuple):
 
 
 class PlacePattern:
-    """A place with everything in it.
+    """A pattern that matches a field path and everything below it.
 
     A step without an index matches every repetition, `[2]` one, and `[2..]` that one and all later ones.
     `20..35` matches a range of numbers, `*` any characters of a name, and `**` any number of steps.
     """
 
     def __init__(self, text: str) -> None:
-        """Raises ValueError if the text is no pattern."""
+        """Parse a pattern. Raises ValueError if it is invalid."""
         if not _PLACE.fullmatch(text):
             raise ValueError("a place such as PID-19, PV1-20..35, NK1-2[2..] or Patient.photo")
         self._steps: Final = [
@@ -72,7 +72,7 @@ class PlacePattern:
         ]
 
     def matches(self, steps: Sequence[Step]) -> bool:
-        """Return whether a value with these steps is at or within this place."""
+        """Return whether a value with these steps is at or below the pattern's path."""
         return _matches(self._steps, steps)
 
 

@@ -1,8 +1,8 @@
 """The interfaces between a driver and the gateway.
 
-`compile_link` works out everything that needs no I/O and returns a `CompiledLink`. This makes the
-`LinkDriver`, which reads devices and sends them commands. `compile_server` returns a `CompiledServer`. This
-makes the `PointServer`, whose clients read the gateway's points, receive events and send commands.
+`compile_link` prepares everything that needs no I/O and returns a `CompiledLink`. That creates the
+`LinkDriver`, which reads devices and sends them commands. `compile_server` returns a `CompiledServer`. That
+creates the `PointServer`, whose clients read the gateway's points, receive events and send commands.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ if TYPE_CHECKING:  # for annotations only
     from gateway.core.snapshot import Snapshot
 
 DeviceState: TypeAlias = Literal["ok", "degraded", "demoted", "unknown"]
-"""`degraded`: some of its data is missing. `demoted`: it does not answer and is asked less often."""
+"""A device's state.
+
+`degraded`: some of its data is missing. `demoted`: it does not respond and is polled less often.
+"""
 
 
 class LinkState(enum.Enum):
@@ -44,7 +47,7 @@ class LinkState(enum.Enum):
 
 
 class DeviceReport(msgspec.Struct, frozen=True, kw_only=True):
-    """Status of one device. Counters begin when the driver is made."""
+    """Status of one device. Counters start when the driver is created."""
 
     name: str
     state: DeviceState
@@ -56,13 +59,13 @@ class DeviceReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LinkReport(msgspec.Struct, frozen=True, kw_only=True):
-    """Status of one link. Counters begin when the driver is made."""
+    """Status of one link. Counters start when the driver is created."""
 
     state: LinkState
-    address: str  # of the peer, or where a server listens
+    address: str  # the peer's address, or a server's listening address
     reason: str = ""  # why it is not up
     warning: str = ""  # what is wrong although it is up
-    counters: Mapping[str, int] = {}  # what its protocol counts besides, by names for people
+    counters: Mapping[str, int] = {}  # additional protocol-specific counters, keyed by human-readable names
     wire: WireCounts = WireCounts()
     connects: int = 0
     bytes_received: int = 0
@@ -70,7 +73,7 @@ class LinkReport(msgspec.Struct, frozen=True, kw_only=True):
     points_read: int = 0
     paused_scans: int = 0  # skipped because the storage was full
     devices: Collection[DeviceReport] = ()
-    listener: ListenerLoad | None = None  # of a server that accepts connections
+    listener: ListenerLoad | None = None  # connection load, for a server that accepts connections
 
     @property
     def is_up(self) -> bool:
@@ -88,19 +91,19 @@ class LinkDriver(CommandTarget, Protocol):
         ...
 
     async def run(self) -> None:
-        """Work until cancelled. After an exception, which is logged, only this link is started again."""
+        """Run until cancelled. An exception is logged and restarts only this link."""
         ...
 
     def report(self, now_ns: int) -> LinkReport:
-        """The current status, from memory. Called each second. `now_ns`: monotonic."""
+        """Return the current status without I/O. Called every second; `now_ns` is monotonic."""
         ...
 
     def levels(self) -> tuple[Level, ...]:
-        """How full each queue and buffer is, with its limit."""
+        """Return the depth and limit of each queue and buffer."""
         ...
 
     def offline_reason(self, device: str) -> str:
-        """Why the device can take no commands now; empty while it can."""
+        """Return why the device cannot accept commands now, or an empty string if it can."""
         ...
 
 
@@ -120,21 +123,21 @@ class CompiledLink(Protocol):
 
     @property
     def problems(self) -> Sequence[Problem]:
-        """Errors of the configuration that the models cannot find."""
+        """Configuration errors that model validation cannot detect."""
         ...
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> LinkDriver:
-        """Make the driver. It opens nothing before `run`."""
+        """Create the driver. It opens nothing before `run`."""
         ...
 
 
 @runtime_checkable
 class DoubtfulLink(Protocol):
-    """A compiled link that works although files that it names have faults."""
+    """A compiled link that works despite errors in the files that it references."""
 
     @property
     def warnings(self) -> Sequence[str]:
-        """Each fault with file and line, what was found and what was expected."""
+        """One message per error, with the file, the line, and what was found and expected."""
         ...
 
 
@@ -161,7 +164,7 @@ class ScanCost(msgspec.Struct, frozen=True, kw_only=True):
     bits: int
     bytes: int  # in both directions, without TCP/IP headers
     wire_ns: int  # duration of the frames on a serial line; 0 on a network
-    gap_ns: int  # configured pauses after the answers
+    gap_ns: int  # configured pauses after responses
 
 
 @runtime_checkable
@@ -170,7 +173,7 @@ class PolledLink(Protocol):
 
     @property
     def link(self) -> LinkSpec:
-        """As `CompiledLink.link`."""
+        """The link's configuration."""
         ...
 
     @property
@@ -179,21 +182,21 @@ class PolledLink(Protocol):
         ...
 
     def costs(self) -> Sequence[ScanCost]:
-        """The load of each scan class."""
+        """Return the load of each scan class."""
         ...
 
 
 @runtime_checkable
 class ReportingLink(Protocol):
-    """A compiled link whose devices report by themselves. `gateway plan` shows a line about it."""
+    """A compiled link whose devices send data unsolicited. `gateway plan` shows a line about it."""
 
     @property
     def link(self) -> LinkSpec:
-        """As `CompiledLink.link`."""
+        """The link's configuration."""
         ...
 
     def reports(self) -> str:
-        """What the devices report, and how often."""
+        """Return a one-line description of what the devices report, and how often."""
         ...
 
 
@@ -221,12 +224,12 @@ class PointServer(Protocol):
 
     @property
     def frames(self) -> FrameLog | None:
-        """As `LinkDriver.frames`."""
+        """The recent frames, for `gateway frames`; None if the server does not record them."""
         ...
 
     @property
     def points(self) -> int:
-        """How many points clients can read."""
+        """The number of points that clients can read."""
         ...
 
     @property
@@ -235,28 +238,31 @@ class PointServer(Protocol):
         ...
 
     def bind(self, look: Callable[[Layout], Snapshot]) -> None:
-        """Sets where the last values are read from. Called before `run`, and again after a reload."""
+        """Set the function that returns a layout's latest values.
+
+        Called before `run`, and again after a reload.
+        """
         ...
 
     async def run(self) -> None:
-        """Serve until cancelled; as `LinkDriver.run`."""
+        """Serve until cancelled. An exception is logged and restarts only this server."""
         ...
 
     def report(self, now_ns: int) -> LinkReport:
-        """As `LinkDriver.report`; without devices."""
+        """Return the current status, like `LinkDriver.report` but without devices."""
         ...
 
     def levels(self) -> tuple[Level, ...]:
-        """As `LinkDriver.levels`."""
+        """Return the depth and limit of each queue and buffer."""
         ...
 
 
 @runtime_checkable
 class AdaptingServer(Protocol):
-    """A server whose clients stay connected while other points are exposed."""
+    """A server that can change its exposed points without disconnecting clients."""
 
     def adapt(self, parts: CompiledServer) -> None:
-        """Take over a configuration with the same `made_from`. Called at each reload, before `bind`."""
+        """Apply a configuration with the same `made_from`. Called at each reload, before `bind`."""
         ...
 
 
@@ -265,51 +271,56 @@ class KeepsFiles(Protocol):
     """A driver or a server that keeps files of its own, such as certificates."""
 
     def store_in(self, state: Path) -> None:
-        """The gateway's state directory. Called once, before `run`."""
+        """Set the gateway's state directory. Called once, before `run`."""
         ...
 
 
 class PastValues(Protocol):
-    """Answers questions about what the journal keeps as history."""
+    """Runs queries on the history stored in the journal."""
 
     def ask(
         self, question: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
-        """Work it out aside and call exactly one of them, unless the returned function gives it up.
+        """Run a query in the background and call exactly one of `done` and `failed`, unless it is cancelled.
 
-        `failed(code, reason)` has an HTTP status. None where as many as allowed are at work.
+        Return a function that cancels it, or None if too many queries are running. `failed(code, reason)`
+        receives an HTTP status.
         """
         ...
 
 
 @runtime_checkable
 class ReadsHistory(Protocol):
-    """A server whose clients read past values, or a driver that goes on from the last ones."""
+    """A server whose clients read history, or a driver that resumes from the last stored values."""
 
     def recall_from(self, history: PastValues) -> None:
-        """Sets where they come from. Called once, before `run`."""
+        """Set the history query service. Called once, before `run`."""
         ...
 
 
 TakeTags: TypeAlias = "Callable[[str, Sequence[tuple[str, dict[str, Any]]]], None]"
-"""`take_tags(device, tags)`: everything that is there now, each with a name and the keys that users write."""
+"""Callback `take_tags(device, tags)` that receives all discovered tags, each as a name and its configuration
+keys.
+"""
 
 
 @runtime_checkable
 class TagFindingDriver(Protocol):
-    """A driver that finds tags of devices by itself: of those whose configuration has `match`."""
+    """A driver that discovers the tags of devices whose configuration has `match`."""
 
     def report_tags_to(self, take_tags: TakeTags) -> None:
-        """Sets who takes them into the configuration. Called once, before `run`."""
+        """Set the callback that adds discovered tags to the configuration. Called once, before `run`."""
         ...
 
     def find_tags(self) -> None:
-        """Look for them again, now or when the device answers."""
+        """Run tag discovery again, now or as soon as the device responds."""
         ...
 
 
 FindValue: TypeAlias = Callable[[str, str], tuple[Value, Quality] | None]
-"""`find_value(device, tag)`: as people are shown it now; None where there is no such tag."""
+"""Callback `find_value(device, tag)` that returns the displayed value and quality, or None for an unknown
+tag.
+"""
 
 
 @runtime_checkable
@@ -317,30 +328,33 @@ class ConditionalDriver(Protocol):
     """A driver that does something only while other tags of the site allow it."""
 
     def find_values_with(self, find_value: FindValue) -> None:
-        """Sets how it looks at them. Called once, before `run`."""
+        """Set the function that looks up other tags' values. Called once, before `run`."""
         ...
 
 
 @runtime_checkable
 class AskableDriver(Protocol):
-    """A driver that can ask a device at once, whatever its schedule says."""
+    """A driver that can poll a device immediately, outside its schedule."""
 
     def read_now(self, device: str) -> None:
-        """Ask for all its tags, also where it is left alone because it did not answer. Returns at once."""
+        """Request a read of all the device's tags, even if it is demoted. Returns immediately."""
         ...
 
 
 class DeviceReader(Protocol):
-    """Asks devices out of turn."""
+    """Triggers unscheduled reads of devices."""
 
     def read_now(self, device: str) -> str:
-        """Have it asked for all its tags; why that cannot be, else empty."""
+        """Request a read of all the device's tags.
+
+        Return the reason if that is impossible, else an empty string.
+        """
         ...
 
 
 @runtime_checkable
 class ReadsDevices(Protocol):
-    """A server that has devices read out of turn for its clients."""
+    """A server whose clients can trigger unscheduled device reads."""
 
     def read_devices_with(self, devices: DeviceReader) -> None:
         """Set the reader. Called once, before `run`."""
@@ -352,30 +366,33 @@ class CompiledServer(Protocol):
 
     @property
     def link(self) -> LinkSpec:
-        """As `CompiledLink.link`."""
+        """The link's configuration."""
         ...
 
     @property
     def made_from(self) -> tuple[object, ...]:
-        """Equal for two configurations of the same server: a reload then leaves it running."""
+        """A comparison key for the server's configuration.
+
+        A reload leaves the server running if it is unchanged.
+        """
         ...
 
     @property
     def problems(self) -> Sequence[Problem]:
-        """As `CompiledLink.problems`."""
+        """Configuration errors that model validation cannot detect."""
         ...
 
     def shows(self) -> str:
-        """What clients can read, as a line for `gateway plan`."""
+        """Return a one-line description of what clients can read, for `gateway plan`."""
         ...
 
     def make_server(self, *, command_service: CommandService, launch: Launch, clock: Clock) -> PointServer:
-        """Make the server. It opens nothing before `run`. Commands of clients go to `command_service`."""
+        """Create the server. It opens nothing before `run`. Client commands go to `command_service`."""
         ...
 
 
 CompileLink: TypeAlias = "Callable[[LinkSpec, Sequence[DeviceSpec], Mapping[str, ScanClass]], CompiledLink]"
-"""`compile_link(link, devices, scans)`; scan classes by name."""
+"""A driver's function `compile_link(link, devices, scans)`, where `scans` maps names to scan classes."""
 
 CompileServer: TypeAlias = "Callable[[Site, LinkSpec, Iterable[Layout]], CompiledServer]"
 """`compile_server(site, link, layouts)`; `layouts` contain all points that can be exposed."""

@@ -22,7 +22,10 @@ class Problem(msgspec.Struct, frozen=True):
 
 
 def found_and_expected(error: ValueError) -> tuple[str, str]:
-    """The two halves of "found …, expected …". Of another message: all of it, and nothing."""
+    """Split a "found …, expected …" message into its two parts.
+
+    Any other message is returned as the first part.
+    """
     found, _, expected = str(error).removeprefix("found ").partition(", expected ")
     return found, expected
 

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, tzinfo
 
 
 def duration(seconds: float) -> str:
-    """`0.2 s`, `59 s`, `12 min`, `3.5 h`, `9 d`."""
+    """Format a duration, such as `0.2 s`, `59 s`, `12 min`, `3.5 h` or `9 d`."""
     if seconds < 9.95:
         return f"{max(seconds, 0.0):.1f} s"
     if seconds < 120:
@@ -21,14 +21,14 @@ def duration(seconds: float) -> str:
 
 
 def rate(per_second: float) -> str:
-    """`0.4`, `12`, `3.4 k`."""
+    """Format a rate, such as `0.4`, `12` or `12.3 k`."""
     if per_second < 9.95:
         return f"{per_second:.1f}"
     return count(round(per_second))
 
 
 def count(number: int) -> str:
-    """`999`, `12.3 k`, `4.5 M`."""
+    """Format a count, such as `999`, `12.3 k` or `4.5 M`."""
     if number < 10_000:
         return str(number)
     if number < 1_000_000:
@@ -69,26 +69,26 @@ def local_minute(time_ms: int) -> str:
 
 
 def range_text(low: float | None, high: float | None) -> str:
-    """`0 to 10`, `10 at most` or `0 at least`."""
+    """Format a range as `0 to 10`, `10 at most` or `0 at least`."""
     if low is None:
         return "any number" if high is None else f"{exact(high)} at most"
     return f"{exact(low)} at least" if high is None else f"{exact(low)} to {exact(high)}"
 
 
 def counted(number: int, noun: str) -> str:
-    """`1 frame`, `12 frames`: for nouns whose plural ends in s."""
+    """Format a count with a noun whose plural ends in s: `1 frame`, `12 frames`."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
 def shortened(text: str, characters: int) -> str:
-    """Its first characters, and `…` where it has more."""
+    """Truncate a text to `characters`, appending `…` if anything was cut."""
     return text if len(text) <= characters else f"{text[:characters]}…"
 
 
-def first_few(names: Sequence[str], shown_max: int) -> str:
-    """`a, b, c and 4 more`."""
-    more = len(names) - shown_max
-    return ", ".join(names[:shown_max]) + (f" and {more} more" if more > 0 else "")
+def first_few(names: Sequence[str], names_max: int) -> str:
+    """List the first names and count the rest: `a, b, c and 4 more`."""
+    more = len(names) - names_max
+    return ", ".join(names[:names_max]) + (f" and {more} more" if more > 0 else "")
 
 
 def exact(number: float) -> str:

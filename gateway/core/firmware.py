@@ -1,4 +1,4 @@
-"""What a driver offers so that the fleet can send firmware to its devices."""
+"""Driver interfaces through which the fleet updates device firmware."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ import msgspec
 
 
 class FirmwareState(msgspec.Struct, frozen=True, kw_only=True):
-    """Of one board."""
+    """The firmware update status of one board."""
 
-    version: str = ""  # that it runs; empty while it does not tell
-    is_busy: bool = False  # an update is under way: the board has neither kept nor dropped it
-    progress: str = ""  # for people
+    version: str = ""  # the running version; empty until the board reports it
+    is_busy: bool = False  # an update is in progress: the board has neither confirmed nor discarded it
+    progress: str = ""  # human-readable progress text
     fault: str = ""  # why the last update failed
 
 
@@ -22,28 +22,28 @@ class FirmwareLink(Protocol):
 
     @property
     def board_name(self) -> str:
-        """Of the device."""
+        """The board's device name."""
         ...
 
     @property
     def firmware_folder(self) -> str:
-        """From which it takes its images; empty where it takes none."""
+        """The folder with the firmware images; empty if updates are not configured."""
         ...
 
     @property
     def firmware_tag(self) -> str:
-        """The tag that shows the version and takes another one; empty where there is none."""
+        """The tag that reports the version and is written to request another; empty if there is none."""
         ...
 
     def firmware_version_in(self, folder: str) -> str:
-        """The version that the board would get from the images there. Blocks. Raises `ValueError`."""
+        """Return the version that the images in `folder` would install. Blocks. Raises `ValueError`."""
         ...
 
 
 @runtime_checkable
 class FirmwareDriver(Protocol):
-    """The driver of such a link."""
+    """The driver of a `FirmwareLink`."""
 
     def firmware_state(self) -> FirmwareState:
-        """Without `version`, which its tag has."""
+        """Return the update status. `version` is left empty, because the firmware tag reports it."""
         ...

@@ -1,7 +1,8 @@
-"""The formats that two releases share: on one disk after a return, or between members during a roll-out.
+"""Versions of the formats that two releases share: on disk after a rollback, or between members during a
+roll-out.
 
-To change one in a way that the release before cannot read, raise its newest version here, keep writing the
-version before where `gateway.disk.written_formats` says so, and raise the oldest only in a later release.
+For a change that the previous release cannot read, raise the newest version here, keep writing the previous
+version where `gateway.disk.written_formats` requires it, and raise the oldest only in a later release.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Final, NamedTuple
 
 
 class Versions(NamedTuple):
-    """A release reads these two versions of a format, and those between them."""
+    """The inclusive range of format versions that a release can read."""
 
     oldest: int
     newest: int

@@ -1,4 +1,4 @@
-"""The last frames of a link, for `gateway frames`. They are described in words only when they are read."""
+"""The recent frames of a link, for `gateway frames`. Descriptions are generated only when frames are read."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ import msgspec
 
 # Limit (Devices): Frames of one link that are kept while its traffic is monitored.
 # Beyond: The oldest are dropped and counted.
-FRAMES_MAX: Final = 1000  # kept for one link; the reader learns how many older ones were dropped
-WATCH_MAX_NS: Final = 600_000_000_000  # longest time for which one request keeps frames
+FRAMES_MAX: Final = 1000  # per link; the reader is told how many older frames were dropped
+WATCH_MAX_NS: Final = 600_000_000_000  # longest capture time that one request can set
 AT_ONCE_MAX: Final = 200  # frames described in one call, which takes some milliseconds
 
 Way: TypeAlias = Literal["sent", "received", "fault"]
 Words: TypeAlias = Callable[..., tuple[str, str]]
-"""(way, what `add` got) → (hexadecimal digits of the frame, its description)"""
+"""A function that turns a direction and the arguments of `FrameLog.add` into (hex digits, description)."""
 
 
 class Frame(msgspec.Struct, frozen=True, kw_only=True):
@@ -30,35 +30,37 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FrameLog:
-    """A ring of frames. `add` only stores a tuple; `read` makes at most `AT_ONCE_MAX` descriptions."""
+    """A ring buffer of frames. `add` only stores a tuple; `read` formats at most `AT_ONCE_MAX` frames."""
 
     def __init__(self, words: Words) -> None:
-        self.until_ns = 0  # monotonic; frames are kept until then; 0 until somebody asks for them
+        self.until_ns = 0  # monotonic time at which capturing ends; 0 while it is off
         self._words: Final = words
         self._ring: Final[deque[tuple[int, int, Way, tuple[Any, ...]]]] = deque(maxlen=FRAMES_MAX)
         self.last = 0  # number of the newest frame
 
     def watch(self, now_ns: int, for_ns: int) -> None:
-        """Keep frames for this time, at most 10 minutes; 0 ends it."""
+        """Capture frames for `for_ns`, at most 10 minutes; 0 stops capturing."""
         self.until_ns = now_ns + min(for_ns, WATCH_MAX_NS) if for_ns else 0
 
-    def add(self, now_ns: int, way: Way, *what: Any) -> None:
-        """Store a frame if somebody has asked for frames. `words` gets `what` unchanged."""
+    def add(self, now_ns: int, way: Way, *details: Any) -> None:
+        """Store a frame if capturing is on. The extra arguments are later passed unchanged to the formatter."""
         if now_ns < self.until_ns:
             self.last += 1
-            self._ring.append((self.last, now_ns, way, what))
+            self._ring.append((self.last, now_ns, way, details))
 
     def read(self, since: int) -> tuple[list[Frame], int]:
-        """Frames with a number above `since`, oldest first, and how many of these were already dropped."""
+        """Return the frames numbered above `since`, oldest first, and how many such frames were already
+        dropped.
+        """
         first = self._ring[0][0] if self._ring else self.last + 1
-        found: list[Frame] = []
-        for number, at_ns, way, what in self._ring:
+        frames: list[Frame] = []
+        for number, at_ns, direction, details in self._ring:
             if number > since:
-                digits, text = self._words(way, *what)
-                found.append(Frame(number=number, at_ns=at_ns, way=way, hex=digits, text=text))
-                if len(found) == AT_ONCE_MAX:
+                digits, text = self._words(direction, *details)
+                frames.append(Frame(number=number, at_ns=at_ns, way=direction, hex=digits, text=text))
+                if len(frames) == AT_ONCE_MAX:
                     break
-        return found, max(0, first - 1 - since)
+        return frames, max(0, first - 1 - since)
 
 
 @runtime_checkable
@@ -66,5 +68,5 @@ class FrameSource(Protocol):
     """A part of the gateway that has links with frames."""
 
     def frames_of(self, link: str) -> FrameLog | None:
-        """The frames of a link; None if the link is unknown or does not offer them."""
+        """Return a link's frame log, or None if the link is unknown or has none."""
         ...

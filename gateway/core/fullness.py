@@ -40,7 +40,7 @@ class Fullness:
     """The state of one listener, and of its server's tables, between two samples."""
 
     def __init__(self) -> None:
-        self._turned_away: Final[dict[str, int]] = {}  # both by the name of the table
+        self._turned_away: Final[dict[str, int]] = {}  # both dicts are keyed by table name
         self._full_until_ns: Final[dict[str, int]] = {}
 
     def observe(self, load: ListenerLoad, now_ns: int) -> None:
@@ -80,7 +80,7 @@ def _describe(table: TableLoad, *, has_turned_away: bool) -> str:
             f" in the last {TURNED_AWAY_NS // NS_PER_S} s (now {used} of {limit} {unit})"
         )
     usage = f"{used} of {limit} {unit}"
-    if used > limit:  # new ones are held until they have proved themselves or are closed
+    if used > limit:  # new entries wait in the reserve until they are validated or closed
         usage = f"{used} {unit}, {used - limit} over the limit of {limit}"
     action = f" and turns {unit} away" if has_turned_away else ""
     return f"the {table.name} is full{action} ({usage})"

@@ -1,4 +1,4 @@
-"""Frames as people write them down: hexadecimal digits, a line for each."""
+"""Parser for frames written as text: hexadecimal digits, one frame per line."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ _CHARACTERS_SHOWN: Final = 40
 
 
 class HexLine(NamedTuple):
-    """One line with octets."""
+    """The line number and bytes of one parsed line."""
 
     number: int
     octets: bytes
 
 
 def hex_lines(data: bytes) -> Iterator[HexLine | Finding]:
-    """Each line with octets, or what is wrong with it. What stands behind # is left out."""
+    """Yield the bytes of each line, or a `Finding` if the line is invalid. Comments after # are ignored."""
     for number, line in enumerate(data.decode("utf-8-sig", errors="replace").splitlines(), 1):
         text = line.partition("#")[0].strip()
         if not text:
@@ -35,13 +35,15 @@ def hex_lines(data: bytes) -> Iterator[HexLine | Finding]:
         try:
             yield HexLine(number, bytes.fromhex(digits))
         except ValueError:
-            shown = repr(shortened(text, _CHARACTERS_SHOWN))
-            yield Finding(line=number, found=shown, expected="octets as hexadecimal digits, such as 68 04 07")
+            excerpt = repr(shortened(text, _CHARACTERS_SHOWN))
+            yield Finding(
+                line=number, found=excerpt, expected="octets as hexadecimal digits, such as 68 04 07"
+            )
 
 
 def fault(line: int, message: str) -> Finding:
-    """What a decoder says of a frame: `ASDU: found 3 octets, expected 6 at least`."""
-    said = _FAULT.fullmatch(message)
-    if said is None:
+    """Convert a decoder's error message, such as `ASDU: found 3 octets, expected 6 at least`, to a `Finding`."""
+    match = _FAULT.fullmatch(message)
+    if match is None:
         return Finding(line=line, found=message, expected="a frame of the standard")
-    return Finding(line=line, place=said["place"] or "", found=said["found"], expected=said["expected"])
+    return Finding(line=line, place=match["place"] or "", found=match["found"], expected=match["expected"])

@@ -14,7 +14,7 @@ from gateway.core.time_functions import FunctionCall, State
 from gateway.core.time_spans import Every
 
 Wanted: TypeAlias = Callable[[str, str], bool]
-"""Whether (device, tag) is asked for."""
+"""A predicate that selects points by (device, tag)."""
 
 
 class Calendar(NamedTuple):
@@ -25,26 +25,29 @@ class Calendar(NamedTuple):
 
 
 class Bucket(msgspec.Struct, frozen=True, kw_only=True):
-    """One point in [start_ns, end_ns). None where there was nothing good, or no number."""
+    """Aggregates of one point over [start_ns, end_ns). They are None if it had no good numeric value."""
 
     point: Point
     start_ns: int
     end_ns: int
-    count: int  # good values recorded in it
-    not_good: int  # others recorded in it
+    count: int  # number of good values recorded in the span
+    not_good: int  # number of uncertain or bad values recorded in the span
     minimum: float | None
     maximum: float | None
     mean: float | None
-    first: Value  # of the good values recorded in it; without any, the value that held
+    first: Value  # first good value recorded in the span; if none, the value carried over from before
     last: Value
     good: float  # share of the span with a good value, 0 to 1
-    good_ns: int = 0  # the same as a length
-    states: tuple[State, ...] = ()  # of the functions asked for
+    good_ns: int = 0  # time with a good value, in nanoseconds
+    states: tuple[State, ...] = ()  # states of the requested aggregate functions
     has_nan: bool = False  # whether NaN held for a part of the good time
 
 
 class Question(msgspec.Struct, frozen=True, kw_only=True):
-    """Which values of [from_ns, to_ns), by wall clock. With `every_ns` aggregates over spans of so long."""
+    """A history query for the wall clock range [from_ns, to_ns).
+
+    With `every_ns`, it returns aggregates per interval.
+    """
 
     wanted: Wanted
     from_ns: int
@@ -53,19 +56,26 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
     calendar: Calendar | None = None  # spans end at its boundaries; `every_ns` is their usual length
     functions: tuple[FunctionCall, ...] = ()  # their states are in the buckets
     limit: int = 1000  # rows of a page, 1 to `LIMIT_MAX`
-    after: str = ""  # `Page.after` of the page before
-    recorded_from_ns: int = 0  # by our clock; for raw values
+    after: str = ""  # cursor: `Page.after` of the previous page
+    recorded_from_ns: int = 0  # earliest recording time by the gateway's clock; applies to raw values
     own_ns: Mapping[str, tuple[int, int]] = {}
-    """Of devices whose aggregates begin later or end earlier, within the first and the last span.
+    """Per-device time ranges for aggregates that start later or end earlier, within the first and the last
+    span.
 
-    With it, points of which nothing is known have no rows.
+    If set, points without any data have no rows.
     """
     continues: bool = False
-    """With `own_ns`: whether counters continue from the values before it. Without it they always do."""
+    """Whether counters continue from the values before the range in `own_ns`.
+
+    Without `own_ns` they always do.
+    """
 
 
 class Page(msgspec.Struct, frozen=True, kw_only=True):
-    """Rows in the order of recording; aggregates by time. `after` asks for the next page, "" at the end."""
+    """One page of results: raw rows in recording order, aggregates by time.
+
+    `after` is the next cursor, "" at the end.
+    """
 
     rows: Sequence[Sample | Gap | Bucket]
     after: str

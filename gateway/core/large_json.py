@@ -94,7 +94,7 @@ class _Walker:
         return self._data[self._at : self._at + 1]
 
     def _take(self, pattern: re.Pattern[bytes], end: int = 0) -> bytes:
-        found = pattern.match(self._data, self._at, end or len(self._data))
-        assert found is not None  # the syntax is valid
-        self._at = found.end()
-        return found[0]
+        match = pattern.match(self._data, self._at, end or len(self._data))
+        assert match is not None  # the syntax is valid
+        self._at = match.end()
+        return match[0]

@@ -23,28 +23,31 @@ class LayoutIndex:
             self._of_device.setdefault(layout.device, []).append(layout)
 
     def find(self, device: str, tag: str) -> tuple[Layout, int] | None:
-        """Layout and column of a point; None if it does not exist."""
-        own = self._of_device.get(device, ())
-        if len(own) > FEW:
-            layout = self._table(device, own).get(tag)
+        """Return the layout and column of a point, or None if it does not exist."""
+        layouts = self._of_device.get(device, ())
+        if len(layouts) > FEW:
+            layout = self._table(device, layouts).get(tag)
             return None if layout is None else (layout, layout.index[tag])
-        for layout in own:
+        for layout in layouts:
             column = layout.index.get(tag)
             if column is not None:
                 return layout, column
         return None
 
     def named(self, point: str) -> tuple[Layout, int] | None:
-        """The same by `device/tag`."""
+        """Return the layout and column of the point named `device/tag`, or None."""
         device, _, tag = point.partition("/")
         return self.find(device, tag)
 
     def alike(self, layout: Layout, device: str) -> Layout | None:
-        """The layout of a device with the same tags as that of another one."""
-        return next((one for one in self._of_device.get(device, ()) if one.index == layout.index), None)
+        """Return the layout of `device` that has the same tags as `layout`, or None."""
+        return next(
+            (candidate for candidate in self._of_device.get(device, ()) if candidate.index == layout.index),
+            None,
+        )
 
     def tags_of(self, device: str) -> list[str]:
-        """All tags of a device."""
+        """Return the names of all tags of a device."""
         return [tag for layout in self._of_device.get(device, ()) for tag in layout.index]
 
     def _table(self, device: str, layouts: Iterable[Layout]) -> dict[str, Layout]:

@@ -14,7 +14,7 @@ from gateway.core.quality import Quality
 BEYOND: Final = MappingProxyType(
     {"good": q.GOOD, "uncertain": q.UNCERTAIN | q.OUT_OF_RANGE, "bad": q.BAD | q.OUT_OF_RANGE}
 )
-"""`out_of_range` of the configuration → the quality of a value outside the range."""
+"""Maps the `out_of_range` setting to the quality of a value outside the range."""
 
 
 class Limit(msgspec.Struct, frozen=True):
@@ -27,7 +27,7 @@ class Limit(msgspec.Struct, frozen=True):
 
 
 def judged(value: Value, quality: Quality, limit: Limit | None) -> tuple[Value, Quality]:
-    """Value and quality after the range was checked."""
+    """Check a value against its range and return the resulting value and quality."""
     if limit is None or not isinstance(value, int | float) or limit.low <= value <= limit.high:
         return value, quality
     beyond = limit.below if value < limit.low else limit.above

@@ -1,4 +1,4 @@
-"""How a serial line is set: `19200-8E1`."""
+"""Serial line settings, such as `19200-8E1`."""
 
 from __future__ import annotations
 

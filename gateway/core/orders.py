@@ -1,4 +1,4 @@
-"""Orders that messages carry: the words and the interface for who keeps a list of what is to be done."""
+"""Types and the interface for extracting orders from messages, used to maintain a worklist."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 
 class OrderControl(enum.Enum):
-    """What becomes of an order."""
+    """The action that a message requests for an order."""
 
     ENTER = "enter"
-    CHANGE = "change"  # all of it is said again
+    CHANGE = "change"  # the message repeats the complete order
     COMPLETE = "complete"
     CANCEL = "cancel"
 
@@ -20,7 +20,7 @@ class OrderedStep(NamedTuple):
     """One step of an order."""
 
     control: OrderControl
-    order: str  # its number together with who sends it: 4711 of two hospitals are two orders
+    order: str  # order number qualified by its sender, since two hospitals may use the same number
     part: Any  # for `DocumentKind.select`
 
 
@@ -29,5 +29,8 @@ class TellsOrders(Protocol):
     """A `DocumentKind` with messages about orders."""
 
     def orders(self, data: bytes) -> Sequence[OrderedStep]:
-        """Empty for other messages. Raises ValueError, for people, without anything of the content."""
+        """Return the order steps in a message, if any.
+
+        Raises ValueError with a message that omits the content.
+        """
         ...

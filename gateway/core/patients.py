@@ -1,4 +1,4 @@
-"""Whose values a device measures: the words and the interface that maps of documents use."""
+"""Types and interfaces for the assignment of devices to patients, as used by document maps."""
 
 from __future__ import annotations
 
@@ -10,25 +10,26 @@ import msgspec
 
 
 class Patient(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Who somebody is, as the hospital's messages say it. Never in a log, a metric or a status."""
+    """A patient's identity from the hospital's messages. Must never appear in a log, metric or status."""
 
     number: str  # PID-3.1
-    authority: str = ""  # PID-3.4: who gave the number. 123 of two hospitals are two patients
-    authority_id: str = ""  # PID-3.4.2: the same as an object identifier or address, where it has one
-    authority_type: str = ""  # PID-3.4.3: what that is, such as ISO
+    authority: str = ""  # PID-3.4: assigning authority; the same number at two hospitals means two patients
+    authority_id: str = ""  # PID-3.4.2: the authority's object identifier or address, if any
+    authority_type: str = ""  # PID-3.4.3: the type of `authority_id`, such as ISO
     family: str = ""
     given: str = ""
     birth: str = ""  # YYYYMMDD
     sex: str = ""
     visit: str = ""  # PV1-19.1
-    older_authority: str = ""  # under which the first version kept somebody whose authority has no name
+    # the authority under which the first release stored a patient whose authority has no name
+    older_authority: str = ""
 
     def __repr__(self) -> str:
-        """Without anything of the person."""
+        """Omit all personal data."""
         return "Patient(…)"
 
     def is_same(self, other: Patient) -> bool:
-        """Whether both are one person."""
+        """Return whether both records identify the same patient."""
         if self.number != other.number:
             return False
         older = {self.older_authority, other.older_authority} - {""}
@@ -46,7 +47,7 @@ FIELDS: Final = {
     "patient_sex": "sex",
     "patient_visit": "visit",
 }
-"""What maps write of a patient: field → attribute."""
+"""Maps the patient field names that document maps use to attributes of `Patient`."""
 
 
 class Event(enum.Enum):
@@ -54,22 +55,22 @@ class Event(enum.Enum):
 
     ARRIVES = "arrives"
     MOVES = "moves"
-    RETURNS = "returns"  # that it moved or left was a mistake
+    RETURNS = "returns"  # a transfer or discharge is cancelled
     LEAVES = "leaves"
-    CHANGES = "changes"  # other data of the same patient
-    IS_MERGED = "is merged"  # an old number is given up
+    CHANGES = "changes"  # the patient's details are updated
+    IS_MERGED = "is merged"  # an old patient number is retired
 
 
 class Admission(NamedTuple):
-    """What a message says about who lies where."""
+    """An admission, transfer or discharge event extracted from a message."""
 
     event: Event
-    name: str  # of the message, for people: ADT^A01
+    name: str  # message type for display, such as ADT^A01
     patient: Patient
-    place: str  # ICU^3^A^CLINIC; empty where it says none
-    at_ns: int | None  # None: it says no time with a zone, and none is made up
-    old: Patient | None = None  # the number that is given up
-    part: Any = None  # what says so of the message, for `DocumentKind.select`
+    place: str  # patient location, such as ICU^3^A^CLINIC; empty if not given
+    at_ns: int | None  # None if the message has no time with a time zone
+    old: Patient | None = None  # in a merge, the identity that is retired
+    part: Any = None  # the message part that contains this event, for `DocumentKind.select`
 
 
 @runtime_checkable
@@ -78,17 +79,23 @@ class TellsAdmissions(Protocol):
 
     @property
     def admissions_where(self) -> Mapping[str, str]:
-        """What stands where in these messages, as in a route."""
+        """The filter that selects these messages, in the form of a route's `where`."""
         ...
 
     def admissions(self, data: bytes) -> Sequence[Admission]:
-        """Of each patient that it names. Raises ValueError, for people, without its content."""
+        """Return an event for each patient in the message.
+
+        Raises ValueError with a message that omits the content.
+        """
         ...
 
 
 class AssignedPatients(Protocol):
-    """Knows who had which device when."""
+    """The history of device-to-patient assignments."""
 
     def patient_of(self, device: str, time_ns: int) -> Patient | None:
-        """Who had the device at that time; None where nobody had, or nobody said so. For any thread."""
+        """Return the patient assigned to the device at that time, or None if there is no record of one.
+
+        Thread-safe.
+        """
         ...

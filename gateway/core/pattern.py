@@ -10,12 +10,12 @@ EXCLUDE: Final = "!"
 
 
 def glob(text: str) -> re.Pattern[str]:
-    """A pattern as a regular expression for `fullmatch`."""
+    """Compile a glob pattern to a regular expression for `fullmatch`."""
     return re.compile(".*".join(re.escape(part) for part in re.split(r"\*+", text)), re.DOTALL)
 
 
 ANY: Final = glob("*").pattern
-"""The pattern that takes every name: whoever finds it need not look at each."""
+"""The regular expression that matches every name. Callers compare with it to skip matching."""
 
 
 class Where:
@@ -46,5 +46,5 @@ def _sorted(patterns: Iterable[str]) -> tuple[list[re.Pattern[str]], list[re.Pat
 def _takes(value: str | None, include: list[re.Pattern[str]], exclude: list[re.Pattern[str]]) -> bool:
     if value is None:
         return not include
-    is_in = not include or any(one.fullmatch(value) for one in include)
-    return is_in and not any(one.fullmatch(value) for one in exclude)
+    is_in = not include or any(pattern.fullmatch(value) for pattern in include)
+    return is_in and not any(pattern.fullmatch(value) for pattern in exclude)

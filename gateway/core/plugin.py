@@ -42,7 +42,7 @@ from gateway.core.point import Value
 from gateway.core.validation import OwnRules, Validate
 from gateway.core.way import Explainer
 
-if TYPE_CHECKING:  # only named here, as in `driver`
+if TYPE_CHECKING:  # needed only for annotations
     from pathlib import Path
 
     import click
@@ -58,33 +58,33 @@ CONTRACT: Final = 1
 class CaseCodec(Protocol):
     """Runs test cases of device maps and sites with the driver's own code.
 
-    Raises ValueError with a text for people.
+    Methods raise ValueError with a human-readable message.
     """
 
     @property
-    def MODEL(self) -> Mapping[str, object]:  # noqa: N802 - a constant of a module
-        """Keys of a link for test cases, which is never opened."""
+    def MODEL(self) -> Mapping[str, object]:  # noqa: N802 - implemented by a module constant
+        """The configuration keys of the link used in test cases. It is never opened."""
         ...
 
     @property
-    def DEVICE(self) -> Mapping[str, object]:  # noqa: N802 - as above
+    def DEVICE(self) -> Mapping[str, object]:  # noqa: N802 - implemented by a module constant
         """Keys of a device on this link, besides `link`."""
         ...
 
     def read_case(self, parts: CompiledLink, given: Mapping[str | int, Given]) -> Reading:
-        """Tag → (value, quality), for every tag whose bytes are given."""
+        """Decode the given bytes and return (value, quality) for each tag that they cover."""
         ...
 
     def write_case(
         self, parts: CompiledLink, tag: str, value: Value, given: Mapping[str | int, Given]
     ) -> tuple[bytes, ...]:
-        """The frames that are sent to set a tag."""
+        """Return the frames that would be sent to write a tag."""
         ...
 
 
 @runtime_checkable
 class AddressingCases(Protocol):
-    """A `CaseCodec` for devices whose number depends on what they speak, and is never part of a map."""
+    """A `CaseCodec` for devices whose address depends on their protocol and is never part of a map."""
 
     def device_keys(self, template: Mapping[str, object]) -> Mapping[str, object]:
         """Keys that a device with this template needs besides `link` and `DEVICE`."""
@@ -111,11 +111,11 @@ class ServedPlant(Protocol):
 
     @property
     def address(self) -> str:
-        """Address on which it listens."""
+        """The address on which the server listens."""
         ...
 
     def refresh(self, noise: Callable[[float], float]) -> None:
-        """Take over the current state of the plant, which clients then read."""
+        """Copy the plant's current state into the values that clients read."""
         ...
 
     async def serve(self, ready: Callable[[], None]) -> None:
@@ -133,45 +133,45 @@ class DriverPlugin:
     secret_files: tuple[tuple[str, str], ...] = ()
 
     def models(self) -> DriverModels | None:
-        """The keys of links, devices and tags."""
+        """Return the configuration models of links, devices and tags."""
         return None
 
     def client(self) -> CompileLink | None:
-        """`compile_link`, for links on which the gateway reads devices and sends them commands."""
+        """Return `compile_link`, for links on which the gateway reads devices and sends them commands."""
         return None
 
     def server(self) -> CompileServer | None:
-        """`compile_server`, for links on which others read the gateway's points."""
+        """Return `compile_server`, for links on which clients read the gateway's points."""
         return None
 
     def explain(self) -> Explainer | None:
-        """The steps inside the driver, for `gateway explain`."""
+        """Return the explainer that shows the driver's internal steps in `gateway explain`."""
         return None
 
     def cases(self) -> CaseCodec | None:
-        """For test cases of device maps and sites."""
+        """Return the codec that runs test cases of device maps and sites."""
         return None
 
     def document(self, kind: str) -> DocumentKind | None:  # noqa: ARG002 - one of `document_types`
-        """Reads and writes documents of this type."""
+        """Return the reader and writer for documents of this type."""
         return None
 
     def document_models(self) -> DocumentModels | None:
-        """The keys of sources and destinations of documents."""
+        """Return the configuration models of document sources and destinations."""
         return None
 
     def document_source(self) -> MakeSource | None:
-        """Makes a source for `documents: sources`."""
+        """Return the factory for entries of `documents: sources`."""
         return None
 
     def document_destination(self) -> MakeDestination | None:
-        """Makes a destination for `documents: destinations`."""
+        """Return the factory for entries of `documents: destinations`."""
         return None
 
     # Commands for commissioning
 
     def probe(self) -> click.Command | None:
-        """`gateway probe KIND …`: asks one device by hand."""
+        """Return the command `gateway probe KIND …`, which queries one device manually."""
         return None
 
     def scan(self) -> click.Command | None:
@@ -190,18 +190,22 @@ class DriverPlugin:
         return None
 
     def validate(self) -> Validate | None:
-        """`gateway validate KIND FILE…`: judges files or messages by the rules of their standard."""
+        """Return the validator for `gateway validate KIND FILE…`, which checks files against their standard."""
         return None
 
     def validate_by(self, packages: Sequence[Path], profiles: Sequence[str]) -> OwnRules:  # noqa: ARG002
-        """As `validate`, by the user's own definitions too: `gateway validate --package PATH --profile URL`.
+        """Return a validator that also uses custom definitions: `gateway validate --package PATH --profile
+        URL`.
 
-        Raises `ValueError` for what cannot be read, is missing, or where there are no such definitions.
+        Raises `ValueError` if a definition is unreadable or missing, or if the driver does not support
+        profiles.
         """
         raise ValueError("its files have no profiles")
 
-    def recognises(self, start: bytes) -> bool:  # noqa: ARG002 - nothing can be told from it
-        """Whether a file that begins so is surely one for `validate`: then nobody has to say KIND."""
+    def recognises(self, start: bytes) -> bool:  # noqa: ARG002 - the default recognises nothing
+        """Return whether a file with this prefix is certainly for this driver's `validate`, so that KIND can
+        be omitted.
+        """
         return False
 
     def command(self) -> click.Command | None:
@@ -209,7 +213,7 @@ class DriverPlugin:
         return None
 
     def import_formats(self) -> Sequence[ImportFormat]:
-        """Formats for `gateway import`."""
+        """Return the formats that the driver adds to `gateway import`."""
         return ()
 
     def serve_plant(self, plant: Any, port: int) -> ServedPlant | None:  # noqa: ARG002 - 0: any port

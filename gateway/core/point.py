@@ -55,7 +55,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     high: float | None = None
     writable: bool = False
     deadband: float = 0.0  # engineering units; a change must exceed it to be reported
-    deadband_percent: float = 0.0  # of (high - low)
+    deadband_percent: float = 0.0  # percentage of (high - low)
     priority: Priority = Priority.NORMAL
     labels: tuple[tuple[int, str], ...] = ()  # texts of `enum`: value → text, applied when sending
     states: tuple[tuple[int, str], ...] = ()  # texts of the device's own database, used without `enum`
@@ -74,15 +74,15 @@ class Point(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class TemplatePoints(Sequence[Point]):
-    """Points of one of the devices of a template. Each is made when somebody asks for it.
+    """The points of a device that is based on a template, created lazily on access.
 
-    A site may have 100,000 tags that differ in the name of their device alone.
+    A site may have 100,000 tags that differ only in their device name.
     """
 
     __slots__ = ("_device", "of_template")
 
     def __init__(self, device: str, of_template: tuple[Point, ...]) -> None:
-        """`of_template`: without a device, but for those that this device alone has."""
+        """Wrap the template's points. They have no device name, except those specific to this device."""
         self._device: Final = device
         self.of_template: Final = of_template
 
@@ -111,7 +111,7 @@ class TemplatePoints(Sequence[Point]):
 
 
 def of_device(point: Point, device: str) -> Point:
-    """The point of a template, as one of its devices has it."""
+    """Return a template's point with the device name filled in."""
     return point if point.device else msgspec.structs.replace(point, device=device)
 
 
@@ -134,9 +134,10 @@ class Layout:
         is_of_spans: bool = False,
         like: Layout | None = None,
     ) -> None:
-        """`is_of_spans`: its source times are the beginnings of spans, by our clock.
+        """Create a layout.
 
-        `like`: one of another device with perhaps the same tags, to keep their index only once.
+        `is_of_spans` means that source times are the starts of aggregation intervals, by the gateway's clock.
+        `like` is another device's layout whose tag index is shared if the tags are the same.
         """
         self.is_of_spans: Final = is_of_spans
         self.device: Final = device
@@ -148,7 +149,7 @@ class Layout:
             raise ValueError(f"layout {device}/{scan}: a tag is in it twice")
 
     def show_as(self, other: Layout) -> None:
-        """Take over texts and attributes from a layout of the same points that differs in nothing else."""
+        """Copy display texts and attributes from a layout that is otherwise identical."""
         if other is self:
             return
         if [(point.name, point.type) for point in other.points] != [(p.name, p.type) for p in self.points]:
@@ -168,7 +169,7 @@ class Layout:
 
 
 def _index(points: Sequence[Point], like: Layout | None) -> dict[str, int]:
-    """The column of each tag; that of `like` where it is the same."""
+    """Return a mapping from tag to column, reusing the index of `like` if it is equal."""
     if like is not None and _of_template(points) is _of_template(like.points):
         return like.index
     index = {point.tag: column for column, point in enumerate(_of_template(points))}

@@ -26,13 +26,13 @@ def failure_reason(error: BaseException) -> str:
     """
     if isinstance(error, PoisonInput):
         return str(error)
-    where, frame = "", error.__traceback__
+    location, frame = "", error.__traceback__
     while frame is not None:
         module = str(frame.tb_frame.f_globals.get("__name__"))
-        if module.startswith(_OWN_PACKAGES) or not where:
-            where = f" in {module}, line {frame.tb_lineno}"
+        if module.startswith(_OWN_PACKAGES) or not location:
+            location = f" in {module}, line {frame.tb_lineno}"
         frame = frame.tb_next
-    return f"processing it raised {type(error).__name__}{where}"
+    return f"processing it raised {type(error).__name__}{location}"
 
 
 class isolated:  # noqa: N801 - used like a function, as `contextlib.suppress` is

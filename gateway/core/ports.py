@@ -15,10 +15,10 @@ from gateway.core.role import Role
 
 
 class Receipt(Protocol):
-    """Tells when an accepted batch is on disk."""
+    """Reports when an accepted batch has been committed to disk."""
 
     def is_committed(self) -> bool:
-        """Whether it is on disk."""
+        """Return whether the batch is on disk."""
         ...
 
     def on_commit(self, callback: Callable[[], None]) -> None:
@@ -30,11 +30,11 @@ class Sink(Protocol):
     """Takes the values that drivers read. Called in the event loop; never blocks."""
 
     def put(self, batch: Batch) -> Receipt:
-        """Number a batch, show its values, write it to the journal and publish it."""
+        """Number a batch, update the current values, write it to the journal and publish it."""
         ...
 
     def put_all(self, batches: Sequence[Batch]) -> None:
-        """As `put`, for what came in one turn of the event loop and nobody waits for: it costs less."""
+        """Accept the batches of one event loop iteration. Cheaper than `put`, but returns no receipts."""
         ...
 
     def is_blocked(self) -> bool:
@@ -42,7 +42,7 @@ class Sink(Protocol):
         ...
 
     def is_hurried(self) -> bool:
-        """Whether a command is waiting. Readers without a period let it go first."""
+        """Return whether a command is waiting. Continuous pollers then yield to it."""
         ...
 
     def commit_soon(self) -> None:
@@ -50,19 +50,19 @@ class Sink(Protocol):
         ...
 
     def pause_ns(self) -> int:
-        """How long readers without a period pause before the next scan; 0 while uplinks keep up."""
+        """Return how long a continuous poller should pause before its next scan; 0 while uplinks keep up."""
         ...
 
     def pauses_ns(self, scans: int) -> Sequence[int]:
-        """The same for each of so many scans that ended together."""
+        """Return a pause, as `pause_ns` does, for each of `scans` scans that ended together."""
         ...
 
 
 class CommandService(Protocol):
-    """Checks every command, writes it to the audit file, and has it executed once, whoever sent it."""
+    """Validates and audits every command, from any source, and executes it once."""
 
     def offline_reason(self, device: str) -> str:
-        """Why the device can take no commands now; empty while it can."""
+        """Return why the device cannot accept commands now, or an empty string if it can."""
         ...
 
     async def command(
@@ -99,7 +99,7 @@ class AutomaticCommands(Protocol):
     """The command service for parts that follow other values, such as bridges, and can repeat commands."""
 
     def offline_reason(self, device: str) -> str:
-        """As `CommandService.offline_reason`."""
+        """Return why the device cannot accept commands now, or an empty string if it can."""
         ...
 
     async def command_automatically(
@@ -114,7 +114,7 @@ class Leading(Protocol):
     """A service that decides which of several gateways executes commands with `when: leading`."""
 
     async def leads(self) -> bool:
-        """Whether it is this gateway. It is never true for two gateways at the same time."""
+        """Return whether this gateway is the leader. Never true for two gateways at the same time."""
         ...
 
 
@@ -123,7 +123,7 @@ class CommandListener(Protocol):
     """A service that receives the results of all commands, whoever sent them."""
 
     def commanded(self, command: Command, result: CommandResult) -> None:
-        """A command was executed or refused. The result is final."""
+        """Handle the final result of a command that was executed or rejected, from any source."""
         ...
 
 
@@ -143,7 +143,9 @@ class JudgingTarget(Protocol):
     """A driver that knows, without asking the device, which values it cannot accept."""
 
     def value_objection(self, command: Command) -> str:
-        """Why the device cannot accept the value, such as one too large for its register; empty if it can."""
+        """Return why the device cannot accept the value, such as a register overflow, or an empty string if
+        it can.
+        """
         ...
 
 
@@ -208,9 +210,9 @@ class LogsEvents(Protocol):
     """A server that also reports events which are not values, such as commands and frozen counters."""
 
     def use_event_log(self, event_log: ServerEventLog) -> None:
-        """Sets where these events are stored. Called before `run`."""
+        """Set the log in which these events are stored. Called before `run`."""
         ...
 
     def commanded(self, command: Command, result: CommandResult) -> None:
-        """A command was executed or refused, whoever sent it. The result is final."""
+        """Handle the final result of a command that was executed or rejected, from any source."""
         ...

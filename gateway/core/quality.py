@@ -26,14 +26,15 @@ BLOCKED: Final = 1 << 4
 OVERFLOW: Final = 1 << 5
 STALE: Final = 1 << 6  # the last reading is too old
 CLOCK_NOT_SYNCHRONISED: Final = 1 << 7
-NO_SUCH_ADDRESS: Final = 1 << 8  # the device answers, but has no such address
+NO_SUCH_ADDRESS: Final = 1 << 8  # the device responds, but has no such address
 DEVICE_FAILURE: Final = 1 << 9  # the device reports a fault of its own
-CONFIG_FAULT: Final = 1 << 10  # the device refuses the request on principle: wrong type or table
+CONFIG_FAULT: Final = 1 << 10  # the device always rejects the request: wrong type or table
 NOT_YET_READ: Final = 1 << 11  # nothing was read since the start
-DATED_LATER: Final = 1 << 12  # of a time: it was worked out after the gateway's clock was synchronised
-DISAGREE: Final = 1 << 13  # several sensors of one thing say different things
-PARTIAL: Final = 1 << 14  # of a span of time: not all of it is known
-SPAN_START: Final = 1 << 15  # of a time: it is the beginning of the span that the value is of
+# time quality: the timestamp was corrected after the gateway's clock was synchronised
+DATED_LATER: Final = 1 << 12
+DISAGREE: Final = 1 << 13  # redundant sensors report different values
+PARTIAL: Final = 1 << 14  # an aggregate's interval is only partly covered by data
+SPAN_START: Final = 1 << 15  # time quality: the timestamp is the start of the value's aggregation interval
 
 REASON_NAMES: Final[dict[int, str]] = {
     COMM_LOST: "comm-lost",
@@ -57,7 +58,7 @@ _LEVEL_NAMES: Final[dict[int, str]] = {GOOD: "good", UNCERTAIN: "uncertain", BAD
 
 
 def level(quality: Quality) -> Quality:
-    """GOOD, UNCERTAIN or BAD."""
+    """Return the level of a quality: GOOD, UNCERTAIN or BAD."""
     return quality & LEVEL_MASK
 
 
@@ -83,7 +84,7 @@ def is_bad(quality: Quality) -> bool:
 
 
 def worst(first: Quality, second: Quality) -> Quality:
-    """The worse of both levels, with the reasons of both."""
+    """Return the worse of two levels, combined with the reasons of both."""
     return max(first & LEVEL_MASK, second & LEVEL_MASK) | ((first | second) & ~LEVEL_MASK)
 
 
@@ -96,15 +97,15 @@ def describe(quality: Quality) -> str:
 
 
 def parse(text: str) -> Quality:
-    """The reverse of `describe`. Raises ValueError with what was found and expected."""
+    """Parse a quality as formatted by `describe`. Raises ValueError."""
     name, _, reasons = text.partition("/")
-    levels = {word: bits for bits, word in _LEVEL_NAMES.items()}
+    levels = {label: bits for bits, label in _LEVEL_NAMES.items()}
     if name not in levels:
         raise ValueError(f"found {text!r}, expected {', '.join(levels)}, and reasons behind a '/'")
-    known = {word: bits for bits, word in REASON_NAMES.items()}
+    reason_bits = {label: bits for bits, label in REASON_NAMES.items()}
     quality = levels[name]
     for reason in reasons.split("+") if reasons else ():
-        if reason not in known:
-            raise ValueError(f"found the reason {reason!r}, expected one of {', '.join(known)}")
-        quality |= known[reason]
+        if reason not in reason_bits:
+            raise ValueError(f"found the reason {reason!r}, expected one of {', '.join(reason_bits)}")
+        quality |= reason_bits[reason]
     return quality

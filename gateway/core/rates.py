@@ -29,14 +29,14 @@ class Rates:
 
 
 class StateTimes:
-    """Remembers since when each object has been in its current state."""
+    """Tracks when each object entered its current state."""
 
     def __init__(self) -> None:
         self._since: dict[str, tuple[str, int]] = {}
 
     def since_ns(self, name: str, state: str, now_ns: int) -> int:
         """When `name` was first seen in `state`: `now_ns` if it was unknown or in another state."""
-        known = self._since.get(name)
-        if known is None or known[0] != state:
-            known = self._since[name] = (state, now_ns)
-        return known[1]
+        entry = self._since.get(name)
+        if entry is None or entry[0] != state:
+            entry = self._since[name] = (state, now_ns)
+        return entry[1]

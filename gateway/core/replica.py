@@ -1,10 +1,11 @@
-"""What one side knows of something that several sides change, also while they do not hear each other.
+"""A replicated map that several sites can change, even while disconnected. No I/O.
 
-Each path has its last change: which site made it, and its number. `seen` says up to which number of each site
-a side knows everything. So two sides agree again without a log: each tells what the other has not seen. Pure.
+Each path stores its last change: the site that made it and its number. `seen` is a version vector: for each
+site, the number up to which all changes are known. Two replicas therefore converge without a log, each
+sending what the other has not seen.
 
-Numbers are ms since 1970, so that a change also says how old it is. And they are above those of all that it
-replaces, so that the changes up to any number make sense without the later ones.
+Numbers are ms since 1970, so they also give a change's age. A number is higher than those of all changes that
+it replaces, so the changes up to any number are consistent without the later ones.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import msgspec
 PATH_CHARACTERS_MAX: Final = 512
 
 Seen: TypeAlias = Mapping[str, int]
-"""By site: everything up to this number is known, or was replaced."""
+"""A version vector: for each site, the number up to which all changes are known or superseded."""
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
@@ -29,28 +30,30 @@ class Change(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     is_removed: bool = False
 
     def is_in(self, seen: Seen) -> bool:
-        """Whether who has seen so much knows the change, or one that replaced it."""
+        """Return whether the version vector `seen` covers this change."""
         return self.number <= seen.get(self.site, 0)
 
 
 Changes: TypeAlias = tuple[Change, ...]
-"""Of one path, the newest last. More than one: sites changed it without knowing of each other."""
+"""The current changes of one path, newest last. More than one means that sites changed it concurrently."""
 
 
 class News(msgspec.Struct, frozen=True, kw_only=True):
-    """What one side tells another. It may come twice, late or never."""
+    """An update from one replica to another. It may be duplicated, delayed or lost."""
 
     sender: str
-    seen: Seen  # by the sender
-    after: Seen = {}  # made for somebody who has seen this
-    paths: Mapping[str, Changes] = {}  # each with all its changes; empty: it only says what it has seen
-    upto: int | None = None  # changes with higher numbers follow in other parts; None: that was all
-    is_everything: bool = False  # what is not in it, and the sender has seen, does not exist any more
-    has_heard_all: bool = False  # the sender missed nothing; `seen` may be behind what is on its way to him
+    seen: Seen  # the sender's version vector
+    after: Seen = {}  # the version vector that the receiver is assumed to have
+    # all current changes of each path; empty if the update only reports `seen`
+    paths: Mapping[str, Changes] = {}
+    upto: int | None = None  # changes with higher numbers follow in later updates; None if this is the last
+    is_everything: bool = False  # full snapshot: paths that the sender has seen but omits no longer exist
+    # the sender missed no update; `seen` may lag behind updates still in transit to it
+    has_heard_all: bool = False
 
 
 class State(msgspec.Struct, frozen=True, kw_only=True):
-    """A replica as it is kept on disk."""
+    """The persisted form of a replica."""
 
     site: str
     seen: dict[str, int] = {}
@@ -59,25 +62,26 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Replica:
-    """One side's copy."""
+    """One site's copy of the replicated map."""
 
     def __init__(self, state: State) -> None:
-        """`state.site` is the name of this side. One that lost its state takes a name that was never used."""
+        """Restore a replica named `state.site`. A site that lost its state must use a new name."""
         self.site: Final = state.site
         self._seen: Final = dict(state.seen)
         self._paths: Final = dict(state.paths)
-        self._forgotten: Final = dict(state.forgotten)  # removals up to there are not remembered
-        self.began: int | None = None  # number of its own first change since it was made from `state`
+        # per site, the number up to which tombstones were discarded
+        self._forgotten: Final = dict(state.forgotten)
+        self.began: int | None = None  # number of the first local change since the replica was restored
 
     def state(self) -> State:
-        """To be kept."""
+        """Return a copy of the state, for persisting."""
         return State(
             site=self.site, seen=dict(self._seen), paths=dict(self._paths), forgotten=dict(self._forgotten)
         )
 
     @property
     def seen(self) -> Seen:
-        """What this side need not be told."""
+        """A copy of this replica's version vector."""
         return dict(self._seen)
 
     def __len__(self) -> int:
@@ -87,7 +91,7 @@ class Replica:
         return iter(self._paths)
 
     def changes(self, path: str) -> Changes:
-        """The last change, or several that do not know of each other; empty for a path that never was."""
+        """Return a path's last change, or several if they are concurrent; empty for an unknown path."""
         return self._paths.get(path, ())
 
     def write(
@@ -100,20 +104,20 @@ class Replica:
         above: Iterable[str] = (),
         site: str = "",
     ) -> int:
-        """Change some paths at once. The number of the change.
+        """Change several paths atomically and return the number of the change.
 
-        `adds`: paths where changes of others stay beside it. `above`: paths whose changes have lower numbers
-        than this one. `site`: for whom it is done, where that one numbers nothing, and nobody else does it
-        for him.
+        At the paths in `adds`, other sites' changes are kept. The new number is higher than those of the
+        paths in `above`. `site` makes the change on behalf of a site that does not number its own changes and
+        has no other proxy.
         """
         site, removed = site or self.site, tuple(removed)
         replaced = [
-            one.number
+            change.number
             for path in (*values, *removed)
-            for one in self.changes(path)
-            if path not in adds or one.site == site
+            for change in self.changes(path)
+            if path not in adds or change.site == site
         ]
-        replaced += [one.number for path in set(above) for one in self.changes(path)]
+        replaced += [change.number for path in set(above) for change in self.changes(path)]
         last = max([self._seen.get(site, 0), *replaced, *self._forgotten.values()])
         number = self._seen[site] = max(last + 1, now_ms)
         if self.began is None and site == self.site:
@@ -121,22 +125,25 @@ class Replica:
         new = {path: Change(site, number, value) for path, value in values.items()}
         new |= {path: Change(site, number, is_removed=True) for path in removed}
         for path, change in new.items():
-            others = [one for one in self.changes(path) if one.site != site] if path in adds else []
+            others = [other for other in self.changes(path) if other.site != site] if path in adds else []
             self._paths[path] = _ordered([*others, change])
         return number
 
     def news_for(self, seen: Seen, *, paths_max: int | None = None) -> News:
-        """What somebody who has seen so much does not know. Empty `paths`: nothing.
+        """Return the update for a peer with the version vector `seen`.
 
-        What is more than about `paths_max` follows once the first part was seen, the oldest changes first.
+        Its `paths` is empty if the peer is up to date.
+
+        The oldest changes come first. Those beyond about `paths_max` paths follow once the peer has seen this
+        update.
         """
         if seen and any(seen.get(site, 0) < number for site, number in self._forgotten.items()):
             return News(sender=self.site, seen=self.seen, paths=dict(self._paths), is_everything=True)
         new = {
             path: changes
             for path, changes in self._paths.items()
-            for one in changes
-            if one.number > seen.get(one.site, 0)
+            for change in changes
+            if change.number > seen.get(change.site, 0)
         }
         upto = None
         if paths_max is not None and len(new) > paths_max:
@@ -144,22 +151,27 @@ class Replica:
         return News(sender=self.site, seen=self.seen, after=dict(seen), paths=new, upto=upto)
 
     def misses(self, news: News) -> bool:
-        """Whether something came before these news that this side does not know: it must be told anew."""
+        """Return whether the update depends on changes that this replica lacks, so that it must be resent."""
         return any(number > self._seen.get(site, 0) for site, number in news.after.items())
 
     def merge(self, news: News) -> frozenset[str]:
-        """Take over what is new, unless something is missing before it. The paths that changed."""
+        """Merge an update and return the changed paths. The update is ignored if earlier changes are missing."""
         if self.misses(news) or not (news.paths or news.is_everything):
             return frozenset()
         changed = set()
-        for path, theirs in news.paths.items():
+        for path, remote_changes in news.paths.items():
             before = self.changes(path)
-            kept = [one for one in before if one in theirs or not one.is_in(news.seen)]
-            new = [one for one in theirs if one not in before and not one.is_in(self._seen)]
-            if new and not before:  # a removal that was forgotten here still counts beside what is new there
-                new = [one for one in theirs if one in new or one.is_removed]
-            if new or len(kept) < len(before):
-                self._paths[path] = _ordered([*kept, *new])
+            retained = [
+                change for change in before if change in remote_changes or not change.is_in(news.seen)
+            ]
+            new = [
+                change for change in remote_changes if change not in before and not change.is_in(self._seen)
+            ]
+            # a tombstone already discarded here still conflicts with the peer's new change
+            if new and not before:
+                new = [change for change in remote_changes if change in new or change.is_removed]
+            if new or len(retained) < len(before):
+                self._paths[path] = _ordered([*retained, *new])
                 changed.add(path)
         if news.is_everything:
             changed |= self._drop_missing(news)
@@ -169,14 +181,15 @@ class Replica:
         return frozenset(changed)
 
     def as_another_site(self, site: str, *, since: int) -> Replica:
-        """The same under a new name, as others know changes after `since` that this side has lost.
+        """Return a copy under a new site name, for when peers know changes after `since` that this replica
+        has lost.
 
-        What it changed after `since` itself is a change of the new site.
+        Its own changes after `since` are attributed to the new site.
         """
 
-        def renamed(one: Change) -> Change:
-            is_new = one.site == self.site and one.number > since
-            return msgspec.structs.replace(one, site=site) if is_new else one
+        def renamed(change: Change) -> Change:
+            is_new = change.site == self.site and change.number > since
+            return msgspec.structs.replace(change, site=site) if is_new else change
 
         state = self.state()
         paths = {path: _ordered(map(renamed, changes)) for path, changes in state.paths.items()}
@@ -186,43 +199,46 @@ class Replica:
         return replica
 
     def _drop_missing(self, news: News) -> set[str]:
-        gone = set()
+        changed_paths = set()
         for path, changes in list(self._paths.items()):
-            new = [one for one in changes if not one.is_in(news.seen)]
+            new = [change for change in changes if not change.is_in(news.seen)]
             if path in news.paths or len(new) == len(changes):
                 continue
-            kept = tuple([one for one in changes if one in new or one.is_removed]) if new else ()
-            if kept != changes:
-                gone.add(path)
+            retained = (
+                tuple([change for change in changes if change in new or change.is_removed]) if new else ()
+            )
+            if retained != changes:
+                changed_paths.add(path)
                 del self._paths[path]
-                if kept:
-                    self._paths[path] = kept
-        return gone
+                if retained:
+                    self._paths[path] = retained
+        return changed_paths
 
     def forget_removed(self, others: Iterable[Seen]) -> None:
-        """Forget paths that were removed, where all others know it."""
+        """Discard the tombstones of removed paths that all other replicas have seen."""
         others = tuple(others)
         for path, changes in list(self._paths.items()):
-            if all(one.is_removed and all(map(one.is_in, others)) for one in changes):
+            if all(change.is_removed and all(map(change.is_in, others)) for change in changes):
                 del self._paths[path]
-                for one in changes:
-                    self._forgotten[one.site] = max(one.number, self._forgotten.get(one.site, 0))
+                for change in changes:
+                    self._forgotten[change.site] = max(change.number, self._forgotten.get(change.site, 0))
 
 
 def _ordered(changes: Iterable[Change]) -> Changes:
-    """The same on every side."""
-    return tuple(sorted(changes, key=lambda one: (one.number, one.site)))
+    """Sort changes in an order that is identical on every replica."""
+    return tuple(sorted(changes, key=lambda change: (change.number, change.site)))
 
 
 def _oldest(new: Mapping[str, Changes], seen: Seen, count: int) -> tuple[int, dict[str, Changes]]:
-    """About so many paths, and the number up to which nothing is missing with them."""
+    """Return the number up to which a partial update is complete, and its roughly `count` oldest paths."""
     first = {
-        path: min([one.number for one in changes if not one.is_in(seen)]) for path, changes in new.items()
+        path: min([change.number for change in changes if not change.is_in(seen)])
+        for path, changes in new.items()
     }
     upto = sorted(first.values())[count - 1]
     while True:
         part = {path: new[path] for path, number in first.items() if number <= upto}
-        highest = max([one.number for changes in part.values() for one in changes])
+        highest = max([change.number for changes in part.values() for change in changes])
         if highest <= upto:
             return upto, part
         upto = highest

@@ -1,4 +1,4 @@
-"""What a person may do."""
+"""User roles for access control."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from enum import IntEnum
 
 
 class Role(IntEnum):
-    """Each may do what those before it may."""
+    """A user's role. Each role includes the permissions of the lower ones."""
 
     VIEWER = 1
     OPERATOR = 2
@@ -15,10 +15,10 @@ class Role(IntEnum):
 
     @property
     def word(self) -> str:
-        """As people and files write it."""
+        """The lower-case name used in files and the user interface."""
         return self.name.lower()
 
     @classmethod
     def of(cls, word: str) -> Role:
-        """By its word. Raises `KeyError`."""
+        """Return the role with this name. Raises `KeyError`."""
         return cls[word.upper()]

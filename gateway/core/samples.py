@@ -1,4 +1,4 @@
-"""What history is made of: samples with all that belongs to them, and gaps where there are none."""
+"""The elements of the history: recorded samples, and gaps without data."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from gateway.core.point import Point, Value
 from gateway.core.quality import Quality
 
 Key: TypeAlias = tuple[int, int, int]
-"""(epoch, seq, row): the order in which things were recorded, whatever clocks said."""
+"""The sort key (epoch, seq, row), which gives the recording order independently of any clock."""
 
 
 class GapReason(enum.Enum):
-    """Why nothing is known of a time."""
+    """The reason why the history has no data for a period."""
 
     OFF = "the gateway was not running"
     DAMAGED = "records on the disk are damaged"
@@ -29,27 +29,27 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     point: Point
     time_ns: int
     is_device_time: bool
-    received_ns: int  # dated later where our clock was not to be trusted then and has been since
+    received_ns: int  # corrected afterwards if the gateway's clock was synchronised only later
     monotonic_ns: int  # 0: not known
     value: Value
     quality: Quality
     time_quality: Quality
-    missing: int = 0  # values of the point that were taken out right before it, to save room
+    missing: int = 0  # number of the point's values removed just before this one to free space
     is_stored: bool = False  # the device kept it and delivered it later (`Cause.HISTORY`)
 
 
 class Gap(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Between these times values may have been that are not here; nothing is drawn across.
+    """A period in which values may be missing. Charts do not draw a line across it.
 
-    A clock set back has `to_ns` before `from_ns`: that time was lived through twice.
+    If the clock was set back, `to_ns` is before `from_ns`, and that period occurs twice.
     """
 
     key: Key
     from_ns: int
     to_ns: int
     why: GapReason
-    lane: str = ""  # "" for all of them
+    lane: str = ""  # the affected journal lane; "" for all lanes
 
     def touches(self, from_ns: int, to_ns: int) -> bool:
-        """Whether some of it lies in [from_ns, to_ns)."""
+        """Return whether the gap overlaps [from_ns, to_ns)."""
         return max(self.from_ns, self.to_ns) >= from_ns and min(self.from_ns, self.to_ns) < to_ns

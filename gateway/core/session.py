@@ -38,5 +38,5 @@ class Session(Protocol[EventT]):
         ...
 
     def on_deadline(self, now_ns: int) -> list[EventT]:
-        """Called at this time."""
+        """Handle the expiry of the time returned by `deadline_ns`, and return the resulting events."""
         ...

@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 
 SINGLE_MAX: Final[float] = struct.unpack(">f", b"\x7f\x7f\xff\xff")[0]
-SINGLE_OVER: Final = float(2**128 - 2**103)  # from here on a number is too large to be rounded to a float32
+SINGLE_OVER: Final = float(2**128 - 2**103)  # numbers from this value upwards overflow a float32
 
 
 def shortest_singles(values: Sequence[float]) -> list[float]:
@@ -19,35 +19,39 @@ def shortest_singles(values: Sequence[float]) -> list[float]:
     with seven digits, then the remaining ones with more.
     """
     short = _rounded(values, 7)
-    wrong = [
-        place
-        for place, (one, value) in enumerate(zip(as_singles(short), values, strict=True))
-        if one != value
+    inexact = [
+        index
+        for index, (single, value) in enumerate(zip(as_singles(short), values, strict=True))
+        if single != value
     ]
-    if wrong:
-        rest = [values[place] for place in wrong]
+    if inexact:
+        rest = [values[index] for index in inexact]
         eight = _rounded(rest, 8)
-        nine = _rounded(rest, 9)  # nine digits tell every float32 from its neighbours
+        nine = _rounded(rest, 9)  # nine digits identify every float32 uniquely
         checked = as_singles(eight)
-        for number, place in enumerate(wrong):
-            short[place] = eight[number] if checked[number] == rest[number] else nine[number]
+        for number, index in enumerate(inexact):
+            short[index] = eight[number] if checked[number] == rest[number] else nine[number]
     return short
 
 
 def shortest_floats(values: Sequence[T]) -> list[T]:
-    """Each float among them without digits that say nothing; what is no float stays as it is.
+    """Remove rounding noise from the floats among `values`; other values are unchanged.
 
-    56.789 for the float32 56.78900146484375, 12.3 for 12.299999999999.
+    The float32 56.78900146484375 becomes 56.789, and 12.299999999999 becomes 12.3.
     """
-    found = list(values)
-    places = [place for place, value in enumerate(values) if type(value) is float]
-    if not places:
-        return found
-    floats: list[float] = [values[place] for place in places]  # type: ignore[misc]  # floats, see above
+    result = list(values)
+    float_indexes = [index for index, value in enumerate(values) if type(value) is float]
+    if not float_indexes:
+        return result
+    # floats, see above
+    floats: list[float] = [values[index] for index in float_indexes]  # type: ignore[misc]
     singles = as_singles(floats)
-    for place, value, single, short in zip(places, floats, singles, shortest_singles(singles), strict=True):
-        found[place] = short if value == single else float(f"{value:.12g}")  # type: ignore[assignment]  # as above
-    return found
+    for index, value, single, short in zip(
+        float_indexes, floats, singles, shortest_singles(singles), strict=True
+    ):
+        # as above
+        result[index] = short if value == single else float(f"{value:.12g}")  # type: ignore[assignment]
+    return result
 
 
 def _rounded(values: Sequence[float], digits: int) -> list[float]:
@@ -55,7 +59,7 @@ def _rounded(values: Sequence[float], digits: int) -> list[float]:
 
 
 def as_singles(values: Sequence[float]) -> tuple[float, ...]:
-    """Rounded to the nearest float32; what is too large for one becomes the largest."""
+    """Round values to the nearest float32, clamping those out of range."""
     form = f"<{len(values)}f"
     try:
         return struct.unpack(form, struct.pack(form, *values))

@@ -16,7 +16,7 @@ from gateway.core.quality import Quality
 
 
 class Reading(msgspec.Struct, frozen=True, gc=False):
-    """One point as it is known now. `received_ns` is 0 where nothing was read since start."""
+    """The current state of one point. `received_ns` is 0 if it has not been read since startup."""
 
     point: Point
     value: Value
@@ -25,18 +25,22 @@ class Reading(msgspec.Struct, frozen=True, gc=False):
     monotonic_ns: int
     source_time_ns: int | None
     scan: str  # name of the scan class it is read in
-    change: int  # of the image, when this reading's layout was last updated
-    is_of_span: bool = False  # `source_time_ns` is the beginning of one, by our clock
+    change: int  # the process image's change counter when this point's layout was last updated
+    # `source_time_ns` is the start of an aggregation interval, by the gateway's clock
+    is_of_span: bool = False
 
 
-PARTS_MAX: Final = 256  # partial batches that wait to be merged until somebody looks
+PARTS_MAX: Final = 256  # maximum number of partial batches buffered before they are merged
 
 
 class View(msgspec.Struct, frozen=True, gc=False):
-    """One layout as it was at one moment: columns, or one thing for all of it. May be read by any thread."""
+    """An immutable copy of a layout's values.
+
+    Each field is per column or one value for all. Safe to read from any thread.
+    """
 
     layout: Layout
-    values: Sequence[Value]  # no tuple where they are those of finished spans
+    values: Sequence[Value]  # may be a compact sequence instead of a tuple for aggregated values
     quality: Quality | tuple[Quality, ...]
     source_ns: int | tuple[int | None, ...] | None
     received_ns: int | tuple[int, ...]
@@ -45,12 +49,15 @@ class View(msgspec.Struct, frozen=True, gc=False):
     native: int | tuple[int | None, ...] | None = None  # the protocol's own quality bits
 
     def readings(self) -> Iterator[Reading]:
-        """Of each of its points."""
+        """Return a `Reading` for each point of the layout."""
         return (reading_of(self, column) for column in range(len(self.layout)))
 
 
 class Snapshot:
-    """One layout: a whole scan is one reference; partial batches are merged when somebody looks."""
+    """The latest values of one layout.
+
+    A full scan is stored by reference; partial batches are merged on access.
+    """
 
     __slots__ = ("_monotonic_ns", "_native", "_parts", "_quality", "_received_ns", "_rows", "_source_ns",
                  "_values", "change", "layout", "watchers")  # fmt: skip
@@ -64,39 +71,40 @@ class Snapshot:
         self._monotonic_ns: int | list[int] = 0
         self._native: int | tuple[int | None, ...] | None = None
         self._parts: list[Batch] = []  # not merged yet: at most PARTS_MAX, and no more rows than points
-        self._rows = 0  # in them
+        self._rows = 0  # total number of rows in `_parts`
         self.change = 0
-        self.watchers: tuple[Callable[[Batch], None], ...] = ()  # told of each batch; they only note it
+        # called with each batch; they must only record it
+        self.watchers: tuple[Callable[[Batch], None], ...] = ()
 
     @property
     def values(self) -> tuple[Value, ...]:
-        """By column."""
+        """The latest values, by column."""
         self._merge()
-        if not isinstance(self._values, tuple):  # somebody reads them, and will again
+        if not isinstance(self._values, tuple):  # unpack once, since further reads are likely
             self._values = tuple(self._values)
         return self._values
 
     @property
     def quality(self) -> Quality | tuple[Quality, ...]:
-        """By column, or of all."""
+        """The qualities by column, or one quality for all columns."""
         self._merge()
         return self._quality
 
     @property
     def source_ns(self) -> int | tuple[int | None, ...] | None:
-        """By column, or of all."""
+        """The source times by column, or one time for all columns."""
         self._merge()
         return self._source_ns
 
     @property
     def received_ns(self) -> int | list[int]:
-        """By column where parts of it come by themselves."""
+        """The wall clock receive time, by column if the values arrived separately."""
         self._merge()
         return self._received_ns
 
     @property
     def monotonic_ns(self) -> int | list[int]:
-        """As `received_ns`."""
+        """The monotonic receive time, by column if the values arrived separately."""
         self._merge()
         return self._monotonic_ns
 
@@ -107,7 +115,7 @@ class Snapshot:
         return self._native
 
     def update(self, batch: Batch, change: int) -> None:
-        """Take over what a batch says. The cost does not depend on how many points there are."""
+        """Apply a batch. The cost does not depend on the number of points."""
         self.change = change
         for watch in self.watchers:
             watch(batch)
@@ -140,22 +148,26 @@ class Snapshot:
         )
 
     def told_again(self, columns: Iterable[int]) -> Iterator[Batch]:
-        """What is known of some columns, to be sent once more: a batch for each time that something came."""
+        """Yield the current values of `columns` as snapshot batches for resending, one batch per receive
+        time.
+        """
         view = self.view()
         count = len(self.layout)
         quality, source = _column(view.quality, count), _column(view.source_ns, count)
-        came = list(zip(_times(self.received_ns, count), _times(self.monotonic_ns, count), strict=True))
+        receive_times = list(
+            zip(_times(self.received_ns, count), _times(self.monotonic_ns, count), strict=True)
+        )
         together: dict[tuple[int, int], list[int]] = {}
         for column in columns:
-            if came[column][0]:
-                together.setdefault(came[column], []).append(column)
-        for (received_ns, monotonic_ns), own in together.items():
+            if receive_times[column][0]:
+                together.setdefault(receive_times[column], []).append(column)
+        for (received_ns, monotonic_ns), group in together.items():
             yield Batch(
                 layout=self.layout,
-                columns=tuple(own),
-                values=tuple([view.values[column] for column in own]),
-                quality=tuple([quality[column] for column in own]),
-                source_time_ns=tuple([source[column] for column in own]),
+                columns=tuple(group),
+                values=tuple([view.values[column] for column in group]),
+                quality=tuple([quality[column] for column in group]),
+                source_time_ns=tuple([source[column] for column in group]),
                 received_ns=received_ns,
                 monotonic_ns=monotonic_ns,
                 kind=Kind.SNAPSHOT,
@@ -189,16 +201,16 @@ class Snapshot:
 
 @lru_cache(maxsize=64)
 def _nothing(count: int) -> tuple[Value, ...]:
-    """The values of a layout that was not read yet: the same for all of its length."""
+    """Return a shared tuple of `count` Nones: the values of a layout that has not been read yet."""
     return (None,) * count
 
 
-def _column(one: Any, count: int) -> list[Any]:
-    return list(one) if isinstance(one, tuple) else [one] * count
+def _column(value: Any, count: int) -> list[Any]:
+    return list(value) if isinstance(value, tuple) else [value] * count
 
 
-def _times(one: int | list[int], count: int) -> list[int]:
-    return one if isinstance(one, list) else [one] * count
+def _times(value: int | list[int], count: int) -> list[int]:
+    return value if isinstance(value, list) else [value] * count
 
 
 def reading_of(slot: Snapshot | View, column: int) -> Reading:

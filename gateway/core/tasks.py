@@ -1,4 +1,4 @@
-"""What a part is given so that it starts no task and no thread of its own."""
+"""Callable types that are passed to components so that they need not start their own tasks or threads."""
 
 from __future__ import annotations
 
@@ -8,4 +8,4 @@ from typing import TypeAlias
 Launch: TypeAlias = Callable[[str, Coroutine[object, object, None]], None]
 """Runs a coroutine once in a task of its own: (name, coroutine)."""
 RunInThread: TypeAlias = Callable[[Callable[[], None]], Awaitable[None]]
-"""Runs something that blocks, such as a small write to the state, beside the event loop."""
+"""Runs a blocking function, such as a small write to the state directory, in a worker thread."""

@@ -1,7 +1,7 @@
-"""Functions over time, such as the mean of a quarter of an hour: folded from many values at once.
+"""Time-based aggregate functions, such as a 15-minute mean, computed from many values at once.
 
-Each works on a state: `of` makes one of values that followed each other, `join` puts two together whose times
-follow each other, `result` says what people see. States are tuples of JSON values, so that they can be kept.
+Each function works on a state: `of` builds one from consecutive values, `join` merges the states of adjacent
+periods, and `result` gives the final number. States are tuples of JSON values, so that they can be persisted.
 A value holds until the next one. Windows, the history and OPC UA aggregates share these definitions.
 """
 
@@ -19,116 +19,132 @@ import msgspec
 from gateway.core.counter_rise import Rise, is_rise_doubtful, rise_carried, rise_joined, rise_of, rise_result
 
 State: TypeAlias = tuple[Any, ...] | None
-"""None: nothing was seen."""
+"""The intermediate state of an aggregate function; None if there were no values."""
 NEEDS_NUMBER: Final = ("percentile", "until")
 HOUR_S: Final = 3600.0
-YEAR_H: Final = 8760.0  # what `until` says at most
-DIGITS, FEWER_DIGITS = 4, 3  # to which `percentile` rounds values, and where there are many different ones
+YEAR_H: Final = 8760.0  # the maximum result of `until`, in hours
+# significant digits to which `percentile` rounds values; fewer if there are many distinct ones
+DIGITS, FEWER_DIGITS = 4, 3
 DIFFERENT_MAX: Final = 1000
-EXACT_UP_TO: Final = 100  # times as much may be taken off a sum: two of its 16 digits
+EXACT_UP_TO: Final = 100  # maximum cancellation factor in a sum, which costs two of its 16 digits
 FLOAT_EXACT_BELOW: Final = 1 << 52  # larger whole numbers are subtracted before they become floats
 
 
 class Sums(NamedTuple):
-    """Over values as seen from the first one, each times how long it held."""
+    """Duration-weighted sums of the values' offsets from the first value."""
 
     area: float
     squares: float
-    products: float  # with the middles of `Times.trend`; it means nothing without `Times.begins`
+    products: float  # sum of products with the midpoints of `Times.trend`; meaningless without `Times.begins`
 
 
 class Times:
-    """When values began, and how long each held. Tags that are read together share one.
+    """The start times and durations of a series of values, shared by tags that are read together.
 
-    What follows from it alone is worked out once for all of them.
+    Results that depend only on the times are computed once for all these tags.
     """
 
     def __init__(self, seconds: Sequence[float], begins: Sequence[float] = ()) -> None:
-        """`begins`: in seconds of a steady clock; only for functions that have `needs_begins`."""
+        """Store the durations.
+
+        `begins` are monotonic start times in seconds, needed only by functions with `needs_begins`.
+        """
         self.seconds: Final = seconds
         self.begins: Final = begins
         self.total: Final = sum(seconds)
         self._summed: tuple[Sequence[Any], Sums] = (), Sums(0.0, 0.0, 0.0)
 
     def sums(self, values: Sequence[Any]) -> Sums:
-        """Several functions ask. One loop for all of them is quicker than `sum` and `map` for each."""
-        known, sums = self._summed
-        if known is values:
+        """Return the weighted sums, cached for several functions.
+
+        One loop is faster than `sum` and `map` for each.
+        """
+        cached_values, sums = self._summed
+        if cached_values is values:
             return sums
         first = values[0]
         shift = -float(first) if abs(first) < FLOAT_EXACT_BELOW else -first
         middles = self.trend[0] if self.begins and self.total else self.seconds
         area = squares = products = 0.0
         for value, length, middle in zip(values, self.seconds, middles, strict=True):
-            apart = shift + value
-            weighted = apart * length
+            offset = shift + value
+            weighted = offset * length
             area += weighted
-            squares += weighted * apart
-            products += apart * middle
+            squares += weighted * offset
+            products += offset * middle
         sums = Sums(area, squares, products)
         self._summed = values, sums
         return sums
 
     def area(self, values: Sequence[Any]) -> float:
-        """Values times how long each held; it follows from `sums`, where that was asked before."""
-        known, sums = self._summed
-        if known is values:
+        """Return the sum of each value times its duration, using the cached `sums` if possible."""
+        cached_values, sums = self._summed
+        if cached_values is values:
             shift = values[0] * self.total
             if abs(shift) < EXACT_UP_TO * abs(shift + sums.area):
                 return float(shift + sums.area)
         return float(sum(map(mul, values, self.seconds)))
 
-    def part(self, places: Sequence[int]) -> Times:
-        """Of some of the values."""
-        begins = [self.begins[place] for place in places] if self.begins else ()
-        return Times([self.seconds[place] for place in places], begins)
+    def part(self, indexes: Sequence[int]) -> Times:
+        """Return the times of the values at the given indexes."""
+        begins = [self.begins[index] for index in indexes] if self.begins else ()
+        return Times([self.seconds[index] for index in indexes], begins)
 
     @cached_property
     def later(self) -> Times:
-        """Without the first one."""
+        """The times of all values except the first."""
         return self.part(range(1, len(self.seconds)))
 
     @cached_property
     def trend(self) -> tuple[Sequence[float], float, float]:
-        """Seconds times the middle of each, seen from their mean; that mean; the squares around it."""
-        begin, total = self.begins[0], self.total
-        middles = [at - begin + length / 2 for at, length in zip(self.begins, self.seconds, strict=True)]
+        """Regression terms: the duration-weighted offsets of the midpoints from their mean, that mean, and
+        the sum of squares.
+        """
+        start, total = self.begins[0], self.total
+        middles = [at - start + length / 2 for at, length in zip(self.begins, self.seconds, strict=True)]
         mean = sum(map(mul, middles, self.seconds)) / total
         weighted = [(middle - mean) * length for middle, length in zip(middles, self.seconds, strict=True)]
-        squares = sum([(middle - mean) * one for middle, one in zip(middles, weighted, strict=True)])
-        return weighted, begin + mean, squares + sum([one**3 for one in self.seconds]) / 12
+        squares = sum(
+            [
+                (middle - mean) * weighted_offset
+                for middle, weighted_offset in zip(middles, weighted, strict=True)
+            ]
+        )
+        return weighted, start + mean, squares + sum([length**3 for length in self.seconds]) / 12
 
 
 class Function(msgspec.Struct, frozen=True):
-    """`of(values, times, recorded)`: the values and how long each held, at least one.
+    """An aggregate function, defined by operations on its state.
 
-    `recorded`: those of the values that came within this time; the first one may have held from before.
-    `result(state, argument)`: None where there is none.
-    `carry(state, is_stale)`: the state with which the next span starts, for functions that compare each value
-    with the one before. `is_stale`: no good value held at the boundary.
+    `of(values, times, recorded)` builds a state from at least one value and the durations. `recorded` are the
+    values that arrived within the period; the first of `values` may be carried over from before.
+    `result(state, argument)` returns None if there is no result.
+
+    `carry(state, is_stale)` returns the initial state of the next span, for functions that compare each value
+    with the previous one. `is_stale` means that no good value held at the boundary.
     """
 
     of: Callable[[Sequence[Any], Times, Sequence[Any]], State]
     join: Callable[[Any, Any], State]
     result: Callable[[Any, float], float | None]
     needs_begins: bool = False
-    is_ordered: bool = False  # a value that comes late cannot be put in between
-    takes_anything: bool = False  # texts and NaN too
-    is_part: bool = False  # of what others work out: quicker after them
+    is_ordered: bool = False  # depends on order, so a late value cannot be inserted
+    takes_anything: bool = False  # also accepts strings and NaN
+    is_part: bool = False  # reuses sums that other functions compute, so it is faster after them
     carry: Callable[[Any, bool], State] | None = None
     is_doubtful: Callable[[Any], bool] | None = None  # whether the result of a state is an estimate
     upgrade: Callable[[Any], State] | None = None  # converts a state that an older release stored
 
 
 class FunctionCall(NamedTuple):
-    """A function by its name, with its number: percentile(95)."""
+    """An aggregate function's name and numeric argument, such as percentile(95)."""
 
     name: str
     argument: float = 0.0
 
     @classmethod
     def of(cls, text: str) -> FunctionCall:
-        """Raises ValueError."""
+        """Parse a text such as `mean` or `percentile(95)`. Raises ValueError."""
         name, bracket, rest = text.strip().partition("(")
         if name not in FUNCTIONS or bool(bracket) is not rest.endswith(")"):
             raise ValueError(f"found {text.strip()!r}, expected of {', '.join(FUNCTIONS)}")
@@ -137,12 +153,12 @@ class FunctionCall(NamedTuple):
         return cls(name, float(rest[:-1])) if bracket else cls(name)
 
     def __str__(self) -> str:
-        """As people write it."""
+        """Format the call as it is written in the configuration."""
         return f"{self.name}({self.argument:g})" if self.argument or self.name in NEEDS_NUMBER else self.name
 
 
 def joined(function: Function, older: State, newer: State) -> State:
-    """Of times that follow each other."""
+    """Merge the states of two adjacent periods, either of which may be None."""
     if older is None or newer is None:
         return newer if older is None else older
     return function.join(older, newer)
@@ -172,7 +188,9 @@ def _added(older: Any, newer: Any) -> State:
 
 
 def _even(value: float) -> float:
-    """Without the last digits, in which sums of floats differ: the mean of 50 and 50 is not above 50."""
+    """Round to 12 significant digits to remove floating-point error, so that the mean of 50 and 50 is not
+    above 50.
+    """
     return float(f"{value:.12g}")
 
 
@@ -186,7 +204,7 @@ def _hours(state: Any, _argument: float) -> float:
 
 
 def _spread_of(values: Sequence[Any], times: Times, _recorded: object) -> State:
-    """(seconds, mean, sum of squares around it): exact for large numbers too."""
+    """Return the state (seconds, mean, sum of squared deviations), which stays accurate for large values."""
     total, shift = times.total, values[0]
     if not total:
         return None
@@ -198,9 +216,9 @@ def _spread_of(values: Sequence[Any], times: Times, _recorded: object) -> State:
 def _spread_joined(older: Any, newer: Any) -> State:
     first, first_mean, first_squares = older
     second, second_mean, second_squares = newer
-    total, apart = first + second, second_mean - first_mean
-    squares = first_squares + second_squares + apart * apart * first * second / total
-    return total, first_mean + apart * second / total, squares
+    total, difference = first + second, second_mean - first_mean
+    squares = first_squares + second_squares + difference * difference * first * second / total
+    return total, first_mean + difference * second / total, squares
 
 
 def _deviation(state: Any, _argument: float) -> float:
@@ -247,20 +265,20 @@ def _is_still(state: Any, most: float) -> bool:
 
 
 def _held_of(values: Sequence[Any], times: Times, _recorded: object) -> State:
-    held: dict[Any, float] = {}
+    durations: dict[Any, float] = {}
     for value, length in zip(values, times.seconds, strict=True):
         if length:
-            held[value] = held.get(value, 0.0) + length
-    return _rounded(held.items(), DIGITS) if held else None
+            durations[value] = durations.get(value, 0.0) + length
+    return _rounded(durations.items(), DIGITS) if durations else None
 
 
 def _held_joined(older: Any, newer: Any) -> State:
     return _rounded((*older[1], *newer[1]), min(older[0], newer[0]))
 
 
-def _rounded(held: Iterable[tuple[Any, float]], digits: int) -> State:
+def _rounded(durations: Iterable[tuple[Any, float]], digits: int) -> State:
     together: dict[float, float] = {}
-    for value, length in held:
+    for value, length in durations:
         key = float(f"{value:.{digits}g}")
         together[key] = together.get(key, 0.0) + length
     if len(together) > DIFFERENT_MAX and digits > FEWER_DIGITS:
@@ -269,21 +287,21 @@ def _rounded(held: Iterable[tuple[Any, float]], digits: int) -> State:
 
 
 def _percentile(state: Any, percent: float) -> float:
-    """The smallest value that at least so much of the time was not exceeded."""
-    held = sorted(map(tuple, state[1]))
-    enough = sum([length for _, length in held]) * percent / 100 * (1 - 1e-12)
-    for value, length in held:
+    """Return the smallest value that was not exceeded for at least `percent` of the time."""
+    durations = sorted(map(tuple, state[1]))
+    enough = sum([length for _, length in durations]) * percent / 100 * (1 - 1e-12)
+    for value, length in durations:
         enough -= length
         if enough <= 0:
             return float(value)
-    return float(held[-1][0])
+    return float(durations[-1][0])
 
 
-# The trend: the line with the least squares from the value, at any time
+# Trend: the least-squares line through the values over time
 
 
 def _trend_of(values: Sequence[Any], times: Times, _recorded: object) -> State:
-    """(seconds, mean time, mean value, squares of time, products of both, begin, end)."""
+    """Return the state (seconds, mean time, mean value, squares of time, time-value products, start, end)."""
     total = times.total
     if not total:
         return None
@@ -295,17 +313,21 @@ def _trend_of(values: Sequence[Any], times: Times, _recorded: object) -> State:
 
 
 def _trend_joined(older: Any, newer: Any) -> State:
-    first, first_time, first_value, first_squares, first_products, begin, _ = older
+    first, first_time, first_value, first_squares, first_products, start, _ = older
     second, second_time, second_value, second_squares, second_products, _, end = newer
     total = first + second
-    apart, higher, weight = second_time - first_time, second_value - first_value, first * second / total
+    time_difference, higher, weight = (
+        second_time - first_time,
+        second_value - first_value,
+        first * second / total,
+    )
     return (
         total,
-        first_time + apart * second / total,
+        first_time + time_difference * second / total,
         first_value + higher * second / total,
-        first_squares + second_squares + apart * apart * weight,
-        first_products + second_products + apart * higher * weight,
-        begin,
+        first_squares + second_squares + time_difference * time_difference * weight,
+        first_products + second_products + time_difference * higher * weight,
+        start,
         end,
     )
 
@@ -315,10 +337,12 @@ def _slope(state: Any, _argument: float) -> float:
 
 
 def _until(state: Any, limit: float) -> float:
-    """Hours, by the trend: 0 where the limit was reached within the time, a year where it is far or never."""
-    _, time, value, squares, products, begin, end = state
+    """Return the hours until the trend reaches `limit`: 0 if it did within the period, a year if later or
+    never.
+    """
+    _, time, value, squares, products, start, end = state
     rise = products / squares
-    first, last = value + rise * (begin - time), value + rise * (end - time)
+    first, last = value + rise * (start - time), value + rise * (end - time)
     if min(first, last) <= limit <= max(first, last):
         return 0.0
     left = (limit - last) / rise / HOUR_S if rise else YEAR_H

@@ -1,4 +1,4 @@
-"""Where spans of time begin and end, in the site's local time."""
+"""Boundaries of aggregation intervals, in the site's local time."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ OVER_NUMBERS: Final = (
     "stuck",
 )  # fmt: skip
 OVER_TRUTH: Final = ("hours", "share", "starts")
-"""Functions over time: of numbers, and of what is true or false."""
+"""The names of the aggregate functions for numeric and for Boolean values."""
 Unit: TypeAlias = Literal["step", "day", "week", "month", "year"]
 CALENDAR_UNITS: Final[dict[str, Unit]] = {"day": "day", "week": "week", "month": "month", "year": "year"}
 _DAYS: Final = {"day": 1, "week": 7, "month": 30, "year": 365}
 _MONTHS: Final = {"month": 1, "year": 12}
 _SHORTEST_MONTH_S: Final = 28 * DAY_S
 _EPOCH: Final = datetime(1970, 1, 1)  # noqa: DTZ001 - local times have no zone until they are resolved
-_MONDAY: Final = datetime(1969, 12, 29)  # noqa: DTZ001 - as above
+_MONDAY: Final = datetime(1969, 12, 29)  # noqa: DTZ001 - a naive local time, like `_EPOCH`
 
 
 class Every(msgspec.Struct, frozen=True):
@@ -35,7 +35,7 @@ class Every(msgspec.Struct, frozen=True):
     """
 
     unit: Unit
-    step_s: int = 0  # of `step`: it divides a day, or is a number of days
+    step_s: int = 0  # length for the unit `step`: a divisor of a day, or a whole number of days
     offset_s: int = 0  # from midnight, Monday, the first of the month or 1 January to the first boundary
 
     @property
@@ -45,7 +45,7 @@ class Every(msgspec.Struct, frozen=True):
 
     @property
     def offset_limit_s(self) -> int:
-        """The offset must be less than this."""
+        """The exclusive upper limit for `offset_s`."""
         return _SHORTEST_MONTH_S if self.unit == "month" else max(DAY_S, self.about_s)
 
     def bounds_ns(self, wall_ns: int, zone: tzinfo) -> tuple[int, int]:

@@ -26,7 +26,7 @@ class TokenBucket:
         return self.level
 
     def spend(self, tokens: float) -> None:
-        """Take tokens, even if there are fewer."""
+        """Remove tokens. The level may become negative."""
         self.level -= tokens
 
     def seconds_until(self, level: float) -> float:

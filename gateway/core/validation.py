@@ -1,4 +1,4 @@
-"""What `gateway validate` says of a file or message: drivers know the rules of their standards."""
+"""Result types of `gateway validate`. The drivers implement the rules of their standards."""
 
 from __future__ import annotations
 
@@ -9,31 +9,32 @@ import msgspec
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
-    """One thing that breaks a rule, or hardly can be meant."""
+    """A violation of a rule, or something that is probably unintended."""
 
     line: int  # line, segment or frame, counted from 1; 0: the file as a whole
-    place: str = ""  # in the words of the standard: PID-7, MSH-9.2
-    node: str = ""  # how programs find it, or the nearest part that is there; empty: as `place` says
+    place: str = ""  # location in the standard's notation: PID-7, MSH-9.2
+    # machine-readable path of the element or its nearest existing parent; empty if `place` is that path
+    node: str = ""
     found: str
     expected: str
-    is_warning: bool = False  # the standard allows it
+    is_warning: bool = False  # the standard allows it, so it is not an error
     rule: str = ""  # its name in the standard, if it has one: dom-6
-    not_checked: bool = False  # nobody here can say whether it is right; `expected` says why. A warning, too
+    not_checked: bool = False  # could not be checked, for the reason in `expected`; also counts as a warning
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
-    """Of one file."""
+    """The validation result for one file."""
 
     findings: tuple[Finding, ...] = ()  # in their order in the file
-    summary: str  # what it is, in a few words: `ADT^A01, version 2.5, 7 segments`
+    summary: str  # short description of the file: `ADT^A01, version 2.5, 7 segments`
 
 
 Validate: TypeAlias = Callable[[bytes], Verdict]
-"""Judges the content of a file. Never raises, whatever the bytes, and may quote them."""
+"""A function that validates a file's content. It never raises, and its findings may quote the content."""
 
 
 class OwnRules(NamedTuple):
-    """Judges by definitions that users bring, beside those of the standard."""
+    """A validator that applies user-supplied definitions in addition to the standard's."""
 
     validate: Validate
     problems: Sequence[str] = ()  # definitions that cannot be used, and why

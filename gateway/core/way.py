@@ -23,7 +23,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 @runtime_checkable
 class StepDetails(Protocol):
-    """A service that knows the current state of a step that its feature adds to the way of a value."""
+    """A service that knows the current state of a processing step that its feature adds to `gateway explain`."""
 
     def detailed(self, tag: str, step: Step) -> Step:
         """Return the step with that state. Return other features' steps unchanged."""
@@ -41,10 +41,10 @@ class Read(NamedTuple):
 class Explainer(Protocol):
     """Explains how a driver reads and writes a tag: an object or a module with these three functions.
 
-    `parts` is the `CompiledLink`, `driver` its `LinkDriver`. All functions raise ValueError with a text for
-    people ("found …, expected …").
+    `parts` is the `CompiledLink`, `driver` its `LinkDriver`. All functions raise ValueError with a
+    human-readable message ("found …, expected …").
 
-    `IS_SAMPLED = True` beside them: `held` may be newer than the value, which is that of the last scan.
+    An attribute `IS_SAMPLED = True` means that `held` may return bytes newer than the last scanned value.
     """
 
     def read_steps(self, parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
@@ -52,7 +52,7 @@ class Explainer(Protocol):
         ...
 
     def held(self, parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:
-        """The tag's bytes as they were last read; None if there are none. Does not ask the device."""
+        """Return the tag's bytes as last read, or None. Does not contact the device."""
         ...
 
     def write_steps(

@@ -1,7 +1,7 @@
-"""Many records compressed as one: what is committed together is packed together.
+"""Compression of records that are committed together into blocks.
 
-A block is a record of type `BLOCK` whose body is one Zstandard frame (RFC 8878) with its content size
-declared: whole records one after the other, each with its own checksum. Damage costs the block it is in.
+A block is a record of type `BLOCK` whose body is one Zstandard frame (RFC 8878) with a declared content size.
+It contains complete records, each with its own checksum. Corruption loses only the affected block.
 """
 
 from __future__ import annotations
@@ -14,30 +14,31 @@ import zstandard
 from gateway.disk import record
 from gateway.disk.record import BLOCK, OVERHEAD_BYTES, STARTS, Entry
 
-BLOCK_BYTES: Final = 128 << 10  # of records in a block, about: what damage of one bit can cost
+# target uncompressed size of a block, and so the data that one flipped bit can destroy
+BLOCK_BYTES: Final = 128 << 10
 BLOCK_BYTES_MAX: Final = (
     1 << 20
-)  # of records in a block: what unpacking one can take; larger records stay plain
-PACKED_BYTES_MIN: Final = 256  # fewer are not worth it
-_LEVEL: Final = 1  # measured: higher ones cost more than the little they gain on values
+)  # limit on a block's uncompressed size, which bounds memory; larger records are not compressed
+PACKED_BYTES_MIN: Final = 256  # smaller groups are not worth compressing
+_LEVEL: Final = 1  # measured: higher levels cost more CPU than they save on tag values
 
 
 class Compression(enum.Enum):
-    """How records are written; both are always read."""
+    """The compression used for writing. Both forms can always be read."""
 
     ZSTD = "zstd"
     NONE = "none"
 
 
 class Packer:
-    """Packs what is written together. For one thread."""
+    """Compresses records that are written together. Not thread-safe."""
 
     def __init__(self, compression: Compression) -> None:
         is_used = compression is Compression.ZSTD
         self._compressor = zstandard.ZstdCompressor(level=_LEVEL, write_checksum=False) if is_used else None
 
     def pack(self, items: list[bytes], salt: int) -> list[tuple[bytes, int]]:
-        """The same records in order, packed where that pays: (bytes, how many they were before)."""
+        """Return the records in order as (data, original size) pairs, compressed where that saves space."""
         if self._compressor is None:
             data = b"".join(items)
             return [(data, len(data))]
@@ -68,13 +69,13 @@ class Packer:
 
 
 class Unpacker:
-    """Gives a block's records back. For one thread."""
+    """Decompresses blocks into their records. Not thread-safe."""
 
     def __init__(self) -> None:
         self._decompressor = zstandard.ZstdDecompressor(max_window_size=BLOCK_BYTES_MAX)
 
     def unpack(self, block: Entry, salt: int) -> list[Entry] | None:
-        """Its records; None where it is none that `Packer` made. Takes at most `BLOCK_BYTES_MAX`."""
+        """Return a block's records, or None if it is invalid. Decompresses at most `BLOCK_BYTES_MAX`."""
         try:
             size = zstandard.frame_content_size(block.body)
             if not 0 < size <= BLOCK_BYTES_MAX:
@@ -82,13 +83,13 @@ class Unpacker:
             data = self._decompressor.decompress(block.body, allow_extra_data=False)
         except zstandard.ZstdError:
             return None
-        found = list(record.entries(data, 0, salt, 0))
-        if sum(OVERHEAD_BYTES + len(entry.body) for entry in found) != len(data):
+        entries = list(record.entries(data, 0, salt, 0))
+        if sum(OVERHEAD_BYTES + len(entry.body) for entry in entries) != len(data):
             return None
         last = block.position
-        for entry in found:
+        for entry in entries:
             if entry.position < last or entry.type == BLOCK:
                 return None
             last = entry.position
             entry.offset = block.offset
-        return found
+        return entries

@@ -1,4 +1,4 @@
-"""Small SQLite files: how they are opened, and changed as a whole."""
+"""Helpers for small SQLite databases: opening, transactions and error translation."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from typing import Final
 
 from gateway.core.errors import StorageError, StorageFull
 
-WAIT_S: Final = 10.0  # for another process that changes the same file
+WAIT_S: Final = 10.0  # busy timeout while another process writes to the same file
 _FULL: Final = frozenset({sqlite3.SQLITE_FULL})
 
 
 def open_database(
     path: Path, tables: str, *, mode: int = 0o600, survives_power_cuts: bool = True
 ) -> sqlite3.Connection:
-    """The file is made where it is missing. Raises `sqlite3.Error` and `OSError`.
+    """Open a database, creating the file if needed. Raises `sqlite3.Error` and `OSError`.
 
-    `tables`: statements that may be carried out each time. `mode`: of a new file; one with patients' data is
-    for its owner alone. `survives_power_cuts`: a change is on the disk once it is made; else the last ones
-    may be gone after a power cut, which is for what can be made again.
+    `tables` is an idempotent SQL script. `mode` applies to a new file; one with patient data must be private
+    to its owner. With `survives_power_cuts`, each commit is synced. Otherwise a power cut may lose the last
+    commits, which suits data that can be rebuilt.
     """
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, mode))
@@ -38,9 +38,9 @@ def open_database(
 
 
 def open_scratch_database(tables: str, *, cache_kb: int) -> sqlite3.Connection:
-    """A private one in the system's folder for temporary files. It ends with the process.
+    """Open a private temporary database that is deleted when the process ends.
 
-    After a fault it may have half of a change: it has to be made anew.
+    It has no rollback journal, so it must be recreated after an error.
     """
     database = sqlite3.connect("", check_same_thread=False, isolation_level=None)
     database.execute(f"PRAGMA cache_size = -{cache_kb}")
@@ -51,20 +51,20 @@ def open_scratch_database(tables: str, *, cache_kb: int) -> sqlite3.Connection:
 
 @contextmanager
 def change(database: sqlite3.Connection) -> Iterator[sqlite3.Connection]:
-    """All of what is done within, or nothing."""
+    """Run the block in a transaction, which is rolled back on any exception."""
     database.execute("BEGIN IMMEDIATE")
     try:
         yield database
         database.execute("COMMIT")
     except BaseException:
-        if database.in_transaction:  # a full disk may have ended it
+        if database.in_transaction:  # a full disk may already have rolled it back
             database.execute("ROLLBACK")
         raise
 
 
 @contextmanager
 def storage_faults(where: object) -> Iterator[None]:
-    """Raises `StorageError` instead of what SQLite and the system raise. `where`: the file, for people."""
+    """Convert SQLite and OS errors to `StorageError`. `where` names the file in the message."""
     try:
         yield
     except (sqlite3.Error, OSError) as error:

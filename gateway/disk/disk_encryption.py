@@ -1,6 +1,6 @@
-"""Whether Linux encrypts what is in a directory: dm-crypt (LUKS), also below LVM and RAID, and fscrypt.
+"""Detects whether Linux encrypts a directory: dm-crypt (LUKS), also below LVM and RAID, and fscrypt.
 
-Drives and clouds that encrypt by themselves, and file systems that do, are not seen.
+Self-encrypting drives, encrypted cloud volumes and file systems with their own encryption are not detected.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ import struct
 from pathlib import Path
 from typing import Final, NamedTuple
 
-DEPTH_MAX: Final = 16  # devices on devices
-_CRYPT: Final = "CRYPT-"  # how cryptsetup begins the UUID of its devices
-_LOOP: Final = "7"  # a file as a disk: where the file is, is not looked into
+DEPTH_MAX: Final = 16  # maximum nesting of stacked block devices
+_CRYPT: Final = "CRYPT-"  # prefix of the UUIDs of cryptsetup's devices
+_LOOP: Final = "7"  # major number of loop devices; their backing files are not inspected
 _ESCAPED: Final = re.compile(r"\\([0-7]{3})")  # proc_pid_mountinfo(5): spaces, tabs, line ends, backslashes
 _GET_FLAGS: Final = 2 << 30 | struct.calcsize("l") << 16 | ord("f") << 8 | 1  # FS_IOC_GETFLAGS
 _ENCRYPTED: Final = 0x800  # FS_ENCRYPT_FL
@@ -30,9 +30,10 @@ class _Mount(NamedTuple):
 
 
 def unencrypted_device(directory: Path, *, root: Path = Path("/")) -> str:
-    """The device on which a directory is, or will be, if it is plainly not encrypted.
+    """Return the device that holds, or would hold, a directory if it is clearly unencrypted.
 
-    Empty where it is encrypted, or where that cannot be seen. `root`: where /proc, /sys and /dev are.
+    Return an empty string if it is encrypted or that cannot be determined. `root` contains /proc, /sys and
+    /dev.
     """
     path = directory.resolve()
     while not path.exists():
@@ -49,19 +50,22 @@ def unencrypted_device(directory: Path, *, root: Path = Path("/")) -> str:
 
 
 def _mount_of(path: Path, mountinfo: str) -> _Mount | None:
-    """The deepest one above the path; of several at one place the last, which hides the others."""
-    found = None
+    """Return the deepest mount that contains the path.
+
+    Of several at one mount point, the last hides the others.
+    """
+    deepest = None
     for line in mountinfo.splitlines():
-        fields, _, behind = line.partition(" - ")
-        words, named = fields.split(" "), behind.split(" ")
-        if len(words) < 5 or len(named) < 2:
+        fields, _, tail = line.partition(" - ")
+        columns, named = fields.split(" "), tail.split(" ")
+        if len(columns) < 5 or len(named) < 2:
             continue
-        mount = _Mount(Path(_plain(words[4])), words[2], _plain(named[1]))
+        mount = _Mount(Path(_plain(columns[4])), columns[2], _plain(named[1]))
         if path.is_relative_to(mount.place) and (
-            found is None or len(mount.place.parts) >= len(found.place.parts)
+            deepest is None or len(mount.place.parts) >= len(deepest.place.parts)
         ):
-            found = mount
-    return found
+            deepest = mount
+    return deepest
 
 
 def _plain(text: str) -> str:
@@ -69,13 +73,14 @@ def _plain(text: str) -> str:
 
 
 def _device_of(mount: _Mount, root: Path) -> Path | None:
-    """Its directory in /sys; None where no disk of this machine is behind the mount."""
+    """Return the /sys directory of a mount's block device, or None if it is not backed by a local disk."""
     major, _, _minor = mount.device.partition(":")
     if major == _LOOP:
         return None
     if major != "0":
         device = root / "sys/dev/block" / mount.device
-    elif mount.source.startswith("/dev/"):  # btrfs has a number of its own, and says where it is
+    # btrfs uses an anonymous device number, but names its device as the source
+    elif mount.source.startswith("/dev/"):
         node = root / mount.source.lstrip("/")
         device = root / "sys/class/block" / node.resolve().name
     else:
@@ -84,19 +89,22 @@ def _device_of(mount: _Mount, root: Path) -> Path | None:
 
 
 def _is_encrypted(device: Path, depth: int) -> bool:
-    """Whether everything that is written there passes dm-crypt."""
+    """Return whether all writes to the device pass through dm-crypt."""
     with contextlib.suppress(FileNotFoundError):
-        if _CRYPT in (device / "dm/uuid").read_text():  # also `part1-CRYPT-…`, of a partition on one
+        # also matches `part1-CRYPT-…`, a partition of an encrypted device
+        if _CRYPT in (device / "dm/uuid").read_text():
             return True
     if (device / "partition").exists():
         device = device.parent
     below = device / "slaves"
-    found = [one.resolve() for one in below.iterdir()] if below.is_dir() else []
-    return bool(found) and depth > 0 and all(_is_encrypted(one, depth - 1) for one in found)
+    lower_devices = [lower.resolve() for lower in below.iterdir()] if below.is_dir() else []
+    return (
+        bool(lower_devices) and depth > 0 and all(_is_encrypted(lower, depth - 1) for lower in lower_devices)
+    )
 
 
 def _has_encrypted_files(directory: Path) -> bool:
-    """fscrypt, of ext4, F2FS and others."""
+    """Return whether the directory is encrypted with fscrypt (ext4, F2FS and others)."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         flags = fcntl.ioctl(descriptor, _GET_FLAGS, bytes(8))

@@ -1,4 +1,4 @@
-"""Whole files for others, and from them: read and written at once, off the loop."""
+"""Blocking helpers that read and write whole files exchanged with other systems, and log failures."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ _log = logging.getLogger("gateway.files")
 
 
 def read_or_log(path: Path, size_max: int) -> bytes | None:
-    """All of it; None, with the reason in the log, where it cannot be had or has more octets. Blocking."""
+    """Return a file's content.
+
+    Log the reason and return None if it is unreadable or exceeds `size_max`. Blocks.
+    """
     try:
         return read_whole(path, size_max)
     except OSError as error:
@@ -22,13 +25,13 @@ def read_or_log(path: Path, size_max: int) -> bytes | None:
 
 
 def write_whole(folder: Path, name: str, data: bytes, folder_max: int) -> bool:
-    """Replace a file of this folder, durably. Blocking.
+    """Replace a file in `folder` durably. Blocks.
 
-    False, with the reason in the log, where that fails or all files there would have more than `folder_max`.
+    Log the reason and return False if that fails or the folder's total size would exceed `folder_max`.
     """
     path, new = folder / name, folder / f".{name}.part"
     try:
-        others = sum(one.stat().st_size for one in folder.iterdir() if one not in {path, new})
+        others = sum(entry.stat().st_size for entry in folder.iterdir() if entry not in {path, new})
         if others + len(data) > folder_max:
             _log.warning("a file has no room", extra={"path": str(path), "bytes_max": folder_max})
             return False

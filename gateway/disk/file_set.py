@@ -1,8 +1,8 @@
-"""Several files that are changed as one, with a way back until somebody says that the change is to stay.
+"""Atomic changes to several files, which can be rolled back until they are confirmed.
 
-A record in the state directory has what was there before and what comes. It is durable before the first file
-is touched, and goes last. Whoever finds one at a start puts everything back: after a power cut there are the
-files of before or, once the change was kept, the new ones, never some of each.
+A record in the state directory holds the old and new contents. It is synced before the first file is touched
+and removed last. If one exists at startup, the change is rolled back. After a power cut the files are
+therefore all old or, if the change was confirmed, all new.
 """
 
 from __future__ import annotations
@@ -19,14 +19,17 @@ from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile, give_to_owner, replace_file
 
-BY_HAND: Final = ".by-hand"  # behind the name of a file with what somebody had written into it meanwhile
+BY_HAND: Final = ".by-hand"  # suffix of the copy that preserves a manual edit made before a rollback
 ON_TRIAL: Final = "on_trial"  # a key of `Change.about`: a running gateway observes the change
 _FILE_MODE: Final = 0o644
 _SECRET_MODE: Final = 0o600
 
 
 class ReplacedFile(msgspec.Struct, frozen=True, kw_only=True):
-    """One file, by its name below `home`, or where it is elsewhere its whole path. None: it is not there."""
+    """The old and new content of a file; None if it does not exist.
+
+    `name` is relative to `home`, or absolute.
+    """
 
     name: str
     before: bytes | None
@@ -35,7 +38,7 @@ class ReplacedFile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Change(msgspec.Struct, frozen=True, kw_only=True):
-    """Files that were changed together. `about`: what whoever changed them wants to know later."""
+    """A set of files that were changed together. `about` is the caller's metadata, stored with the change."""
 
     home: str
     files: tuple[ReplacedFile, ...]
@@ -43,15 +46,15 @@ class Change(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FileSet:
-    """Every method blocks and raises `StorageError`."""
+    """Changes a set of files atomically, with rollback. Every method blocks and raises `StorageError`."""
 
     def __init__(self, filesystem: FileSystem, record: Path) -> None:
-        """`record`: the file that knows the way back."""
+        """Use the file `record` to store the rollback information."""
         self._filesystem: Final = filesystem
         self._record: Final = WholeFile(filesystem, record)
 
     def pending(self) -> Change | None:
-        """The change that may still go back."""
+        """Return the unconfirmed change, or None if there is none."""
         data = self._record.read()
         return None if data is None else msgspec.msgpack.decode(data, type=Change)
 
@@ -63,11 +66,11 @@ class FileSet:
         *,
         secrets: Collection[str] = (),
     ) -> Change:
-        """Give files other contents, or take them away. Where one cannot be written all are as before.
+        """Replace files, or delete those whose content is None.
 
-        `secrets`: names of those that only their owner may read.
+        If one cannot be written, all are rolled back.
 
-        Refuses while another change may still go back.
+        `secrets` names the files that only their owner may read. Fails while another change is unconfirmed.
         """
         if self.pending() is not None:
             raise StorageError("another change of the configuration is not confirmed yet")
@@ -87,15 +90,15 @@ class FileSet:
             raise _not_written(self._record.path, error) from error
         self._record.write(msgspec.msgpack.encode(change))
         try:
-            for one in change.files:
-                self._put(home / one.name, one.after, is_secret=one.is_secret)
+            for file in change.files:
+                self._put(home / file.name, file.after, is_secret=file.is_secret)
         except StorageError:
             self.put_back()
             raise
         return change
 
     def keep(self) -> None:
-        """The files stay as they are now."""
+        """Confirm the pending change by removing its rollback record."""
         path = self._record.path
         try:
             self._filesystem.unlink(path)
@@ -106,22 +109,23 @@ class FileSet:
             raise _not_written(path, error) from error
 
     def put_back(self) -> tuple[str, ...]:
-        """Everything is as before the change. Names of files with what somebody wrote meanwhile."""
+        """Roll back the pending change. Return the names of the copies that preserve manual edits made since."""
         change = self.pending()
         if change is None:
             return ()
-        aside: list[str] = []
-        home = Path(change.home)
-        for one in change.files if home.is_dir() else ():  # else it came here from another machine
-            now = _read(home / one.name)
-            if now is not None and now not in (one.before, one.after) and not one.is_secret:
-                other = _free_name(home / f"{one.name}{BY_HAND}")
+        saved_edits: list[str] = []
+        base_dir = Path(change.home)
+        # a missing directory means that the record came from another machine
+        for file in change.files if base_dir.is_dir() else ():
+            now = _read(base_dir / file.name)
+            if now is not None and now not in (file.before, file.after) and not file.is_secret:
+                other = _free_name(base_dir / f"{file.name}{BY_HAND}")
                 self._put(other, now)
-                aside.append(other.relative_to(home).as_posix())
-            if now != one.before:
-                self._put(home / one.name, one.before, is_secret=one.is_secret)
+                saved_edits.append(other.relative_to(base_dir).as_posix())
+            if now != file.before:
+                self._put(base_dir / file.name, file.before, is_secret=file.is_secret)
         self.keep()
-        return tuple(aside)
+        return tuple(saved_edits)
 
     def _put(self, path: Path, data: bytes | None, *, is_secret: bool = False) -> None:
         try:
@@ -130,17 +134,17 @@ class FileSet:
                     self._filesystem.unlink(path)
                 self._filesystem.sync_directory(path.parent)
                 return
-            known = path.stat() if path.exists() else None
+            old_stat = path.stat() if path.exists() else None
             if not path.parent.is_dir():
                 self._filesystem.make_directory(path.parent)
                 path.parent.chmod(0o700 if is_secret else path.parent.parent.stat().st_mode & 0o777)
             new_mode = _SECRET_MODE if is_secret else _FILE_MODE
-            mode = new_mode if known is None else known.st_mode & 0o777
+            mode = new_mode if old_stat is None else old_stat.st_mode & 0o777
             replace_file(self._filesystem, path, data, mode=mode)
-            if known is None:
+            if old_stat is None:
                 give_to_owner(path)
             elif os.geteuid() == 0:
-                os.chown(path, known.st_uid, known.st_gid, follow_symlinks=False)
+                os.chown(path, old_stat.st_uid, old_stat.st_gid, follow_symlinks=False)
         except OSError as error:
             raise _not_written(path, error) from error
 

@@ -1,4 +1,4 @@
-"""The few file operations durable logs are made of, so that tests can make each of them fail."""
+"""The file operations that durable logs use, as an interface so that tests can inject failures."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Final, Protocol
 from gateway.core.errors import StorageError
 
 NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
-"""Errors that say "no space": backpressure, not failure."""
+"""The errno values for a full disk. They cause backpressure instead of a failure."""
 _NO_RESERVE: Final = frozenset({errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS})
 
 
@@ -19,26 +19,27 @@ class File(Protocol):
     """One open file. Every method blocks and raises `OSError`."""
 
     def append(self, data: bytes) -> None:
-        """Write all of it at the end. After an error any part of it may stand there."""
+        """Append all of `data`. After an error, any part of it may have been written."""
         ...
 
     def append_durably(self, data: bytes) -> None:
-        """`append` and `fdatasync` in one call of the operating system: no other thread comes between."""
+        """Append and sync in a single system call, so that no other thread runs in between."""
         ...
 
     def reserve(self, size: int) -> bool:
-        """Room for so many bytes in all, zeros until `append` comes there: then a sync need not tell a size.
+        """Preallocate the file to `size` bytes of zeros, so that later syncs need not update its size.
 
-        They count in `size`. `truncate` takes them away. False where the file system cannot.
+        The reserved bytes count in `size()`, and `truncate` removes them. Return False if this is not
+        supported.
         """
         ...
 
     def pwrite(self, data: bytes, offset: int) -> None:
-        """Write all of it at an offset; behind the end it leaves a hole, which takes no room."""
+        """Write all of `data` at an offset. Writing past the end leaves a sparse hole."""
         ...
 
     def pread(self, size: int, offset: int) -> bytes:
-        """Up to `size` bytes; fewer only at the end of the file."""
+        """Read up to `size` bytes at an offset; fewer only at the end of the file."""
         ...
 
     def fdatasync(self) -> None:
@@ -46,15 +47,15 @@ class File(Protocol):
         ...
 
     def truncate(self, size: int) -> None:
-        """Cut the file."""
+        """Truncate the file to `size` bytes."""
         ...
 
     def size(self) -> int:
-        """Bytes in it."""
+        """Return the file's size in bytes."""
         ...
 
     def close(self) -> None:
-        """Give the descriptor back. Syncs nothing."""
+        """Close the file without syncing it."""
         ...
 
 
@@ -62,43 +63,46 @@ class FileSystem(Protocol):
     """Directories and files. Every method blocks and raises `OSError`."""
 
     def create(self, path: Path) -> File:
-        """A new file, for reading and appending. Its name is durable after `sync_directory`."""
+        """Create a file for reading and appending. Its name is durable after `sync_directory`."""
         ...
 
     def open(self, path: Path) -> File:
-        """An existing file, for reading and writing."""
+        """Open an existing file for reading and writing."""
         ...
 
     def open_read(self, path: Path) -> File:
-        """An existing file, for reading only."""
+        """Open an existing file for reading only."""
         ...
 
     def rename(self, source: Path, target: Path) -> None:
-        """Replace `target`."""
+        """Rename `source` to `target`, replacing any existing file."""
         ...
 
     def unlink(self, path: Path) -> None:
-        """Remove a name."""
+        """Delete a file."""
         ...
 
     def listdir(self, directory: Path) -> list[str]:
-        """Names in it, in no order."""
+        """Return the names in a directory, in arbitrary order."""
         ...
 
     def make_directory(self, directory: Path) -> None:
-        """Make it and its parents where they are missing, durably."""
+        """Create a directory and any missing parents, durably."""
         ...
 
     def sync_directory(self, directory: Path) -> None:
-        """Make names in it durable."""
+        """Sync a directory, so that its entries are durable."""
         ...
 
     def free_bytes(self, directory: Path) -> int:
-        """Room left for this user."""
+        """Return the disk space available to this user."""
         ...
 
     def lock(self, path: Path) -> File:
-        """Keep other processes out until the returned file is closed; `StorageError` where one is in."""
+        """Take an exclusive lock until the returned file is closed.
+
+        Raises `StorageError` if another process holds it.
+        """
         ...
 
 
@@ -162,7 +166,7 @@ class _RealFile:
 
 
 class RealFileSystem:
-    """The operating system's."""
+    """The `FileSystem` implementation that uses the operating system."""
 
     def create(self, path: Path) -> File:
         return _RealFile(path, os.O_RDWR | os.O_CREAT | os.O_EXCL)

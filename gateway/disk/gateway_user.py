@@ -1,4 +1,4 @@
-"""Root works in the gateway's folders as their owner, so a link there leads nowhere that he may not go."""
+"""Lets root act as the owner of the gateway's folders, so that a symlink there cannot escalate privileges."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import msgspec
 
 
 class GatewayUser(msgspec.Struct, frozen=True):
-    """As whom the gateway runs."""
+    """The Unix user and groups that the gateway runs as."""
 
     uid: int
     gid: int
@@ -20,22 +20,22 @@ class GatewayUser(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, state: Path) -> GatewayUser:
-        """The owner of this state. Raises `OSError`."""
+        """Return the owner of the state directory. Raises `OSError`."""
         owner = state.stat()
         try:
             groups = os.getgrouplist(pwd.getpwuid(owner.st_uid).pw_name, owner.st_gid)
-        except KeyError:  # a number without a name is in no group
+        except KeyError:  # a uid without a passwd entry has no supplementary groups
             groups = []
         return cls(owner.st_uid, owner.st_gid, tuple(groups))
 
     @property
     def is_another(self) -> bool:
-        """Whether this process is root and he is not."""
+        """Whether this process runs as root while the gateway's user is not root."""
         return os.geteuid() == 0 and self.uid != 0
 
     @contextlib.contextmanager
     def acting(self) -> Iterator[None]:
-        """The whole process has only his rights meanwhile, in all its threads."""
+        """Switch from root to this user's effective ids within the block. Affects all threads."""
         if not self.is_another:
             yield
             return

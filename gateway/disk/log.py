@@ -1,7 +1,7 @@
-"""A durable log: records in segment files, many of them committed by one write and one sync.
+"""A durable log of records in segment files, with group commit: one write and one sync for many records.
 
-The owner's thread appends and decides where a segment ends, so that it knows which records share one;
-it does no I/O. The writer's thread follows behind.
+The owner's thread appends without I/O and decides where segments end, so it knows which records share one.
+The writer thread does the I/O asynchronously.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from gateway.disk.written_formats import version_to_write
 
 
 def random_salt() -> int:
-    """Different for every segment, so that old bytes on the disk never pass for new records."""
+    """Return a random salt for a new segment, so that stale bytes on disk are never mistaken for its records."""
     return int.from_bytes(os.urandom(4))
 
 
@@ -42,7 +42,7 @@ class Log:
         wall_ns: Callable[[], int],
         salt: Callable[[], int] = random_salt,
     ) -> None:
-        self.end: Position = (0, 0)  # of the last record appended
+        self.end: Position = (0, 0)  # position of the last appended record
         self.writer = Writer(directory, filesystem=filesystem, settings=settings, notify=notify)
         self._directory = directory
         self._lane = lane
@@ -56,16 +56,16 @@ class Log:
         self._format = version_to_write("log")
 
     def open(self, visit: Visit, *, index_min: int = 0) -> Recovered:
-        """Find what is there, cut what is torn. Blocking. Raises `StorageError`.
+        """Recover the existing segments and truncate torn writes. Blocks. Raises `StorageError`.
 
-        `visit` is called for the records of segments that had to be read: those without a footer.
-        `index_min`: numbers of segments up to here were used, whether they are there or not.
+        `visit` is called for the records of segments without a footer, which must be scanned. Segment numbers
+        up to `index_min` count as used, even if their files are gone.
         """
         try:
             self._filesystem.make_directory(self._directory)
-            found = recover(self._filesystem, self._directory, visit)
-            self._segments = list(found.segments)
-            self._index = max(found.index_max, index_min)
+            recovered = recover(self._filesystem, self._directory, visit)
+            self._segments = list(recovered.segments)
+            self._index = max(recovered.index_max, index_min)
             if self._segments:
                 self.end = self.writer.committed = max(segment.last for segment in self._segments)
                 if not self._segments[-1].sealed:
@@ -75,7 +75,7 @@ class Log:
             raise StorageError(
                 f"{self._directory}: cannot open: {error}: check the disk and its permissions"
             ) from error
-        return found
+        return recovered
 
     def scan(self, segment: Segment, visit: Visit) -> list[Damage]:
         """Read one sealed segment. Blocking; before `start`. Raises `StorageError`."""
@@ -93,15 +93,15 @@ class Log:
         self.writer.start()
 
     def append(self, kind: int, position: Position, stream: int, time_ns: int, body: bytes) -> Group:
-        """Queue one record; no I/O.
+        """Queue one record without I/O.
 
-        `kind` is the owner's, 1 to 252. Records of stream 0 are the owner's own and may repeat the last
-        position; others must be above it. Raises `StorageError` once the log has failed.
+        `kind` is defined by the owner, 1 to 252. Records of stream 0 are the owner's metadata and may repeat
+        the last position; others must have a higher one. Raises `StorageError` once the log has failed.
         """
         return self.append_all(kind, ((position, stream, time_ns, body),))
 
     def append_all(self, kind: int, records: Sequence[Record]) -> Group:
-        """Queue some records of one kind, at least one, as `append` does: with one lock and one look."""
+        """Queue one or more records of the same kind, like `append` but taking the lock only once."""
         segment, end = self._active, self.end
         if self.writer.failure is not None:
             raise StorageError(str(self.writer.failure))
@@ -123,7 +123,8 @@ class Log:
             if starts:
                 encoded[0] = encode(kind, *records[0], salt, STARTS)
             group = self.writer.put_records(encoded, size, end, starts=starts)
-            starts = True  # the writer took what waited meanwhile: the first one starts the next write
+            # the writer took the queued records meanwhile, so the first record starts a new write
+            starts = True
         segment.size += size
         segment.planned += size
         for position, stream, time_ns, _ in records:
@@ -133,12 +134,12 @@ class Log:
 
     @property
     def directory(self) -> Path:
-        """Where its segments are."""
+        """The directory that contains the segment files."""
         return self._directory
 
     @property
     def active(self) -> Segment | None:
-        """The segment that records are appended to; None asks for `roll`."""
+        """The segment that records are appended to; None if `roll` must be called first."""
         return self._active
 
     def is_roll_due(self) -> bool:
@@ -147,10 +148,10 @@ class Log:
         return active is None or active.size >= self._settings.segment_bytes or active.format != self._format
 
     def roll(self, note: bytes, settled: Callable[[Segment], bytes] | None = None) -> Segment:
-        """Seal the segment with the owner's note on it, and begin the next.
+        """Seal the active segment with the owner's `note` in its footer, and start a new one.
 
-        `settled(segment)` gives the note once all the segment's records are written and `Segment.physical`
-        tells where, on the writer's thread; without it, `note` is right already.
+        If given, `settled(segment)` computes the final note in the writer thread, once all records are
+        written and `Segment.physical` has their offsets.
         """
         old, footer = self._active, b""
         if old is not None:
@@ -169,17 +170,19 @@ class Log:
         return new
 
     def delete_first(self, before: Callable[[], None] | None = None) -> None:
-        """Forget the oldest segment, which must not be the active one, and unlink it soon.
+        """Remove the oldest segment, which must not be the active one, and schedule its file for deletion.
 
-        `before`: as `Writer.delete`.
+        `before` is passed to `Writer.delete`.
         """
         if len(self._segments) < 2:
             raise InvariantError(f"{self._directory}: the active segment cannot be deleted")
         self.writer.delete(self._segments.pop(0).path, before)
 
     def replace(self, old: Sequence[Segment], new: Segment) -> None:
-        """`new`, which is durable, stands for neighbours from now on; they are unlinked soon."""
-        at = next(place for place, segment in enumerate(self._segments) if segment is old[0])
+        """Replace the adjacent segments `old` with the already durable `new`, and schedule their files for
+        deletion.
+        """
+        at = next(index for index, segment in enumerate(self._segments) if segment is old[0])
         if any(a is not b for a, b in zip(old, self._segments[at:-1], strict=False)):
             raise InvariantError(f"{self._directory}: {new.name} does not stand for sealed neighbours")
         # One assignment: readers in other threads see all of it or nothing.
@@ -188,24 +191,24 @@ class Log:
             self.writer.delete(segment.path)
 
     def segments(self) -> tuple[Segment, ...]:
-        """Oldest first."""
+        """Return the segments, oldest first."""
         return tuple(self._segments)
 
     def waiting_bytes(self) -> int:
-        """Accepted and not yet durable."""
+        """Return the number of bytes that are queued but not yet durable."""
         return self.writer.bytes_put - self.writer.bytes_durable
 
     @property
     def waiting_bytes_max(self) -> int:
-        """Above this it pushes back."""
+        """The queue size above which the log applies backpressure."""
         return self._settings.buffer_bytes_max
 
     def is_blocked(self) -> bool:
-        """Whether more should not be appended: the disk is full, or slower than what comes."""
+        """Return whether appending should pause because the disk is full or too slow."""
         return (
             self.writer.state is not State.RUNNING or self.waiting_bytes() > self._settings.buffer_bytes_max
         )
 
     def close(self) -> None:
-        """Make durable what waits. Raises `StorageFull` or `StorageError` where that failed."""
+        """Flush and sync the queued records, then close. Raises `StorageFull` or `StorageError` on failure."""
         self.writer.close()
