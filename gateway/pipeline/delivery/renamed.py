@@ -37,54 +37,60 @@ class RenamedStreams:
 
     def successors(self, before: Collection[str], site: Site) -> dict[str, Subscription]:
         """Return the rule that inherits each stream whose uplink is gone. `before` has stream names."""
-        now = {kept.name: kept for kept in kept_of(site) if kept.taker in site.uplinks}
+        now = {
+            subscription.name: subscription
+            for subscription in kept_of(site)
+            if subscription.taker in site.uplinks
+        }
         pairs = {pair for pair in self._pairs if not now.keys() >= set(pair)}
-        gone = [name for name in before if name not in now and _uplink_of(name) not in site.uplinks]
-        added = [kept for name, kept in now.items() if name not in before]
-        pairs.update((min(pair), max(pair)) for pair in find_renames(gone, added).items())
+        removed = [name for name in before if name not in now and _uplink_of(name) not in site.uplinks]
+        added = [subscription for name, subscription in now.items() if name not in before]
+        pairs.update((min(pair), max(pair)) for pair in find_renames(removed, added).items())
         if pairs != self._pairs:
             self._pairs = pairs
             write = partial(self._file.write, msgspec.json.encode(sorted(pairs)))
             self._worker.submit(write, done=lambda _: None, failed=_log_write_error)
-        found: dict[str, Subscription] = {}
+        successors: dict[str, Subscription] = {}
         for names in _groups(pairs):
             configured = names & now.keys()
             if len(configured) == 1:
                 successor = now[configured.pop()]
-                found |= {name: successor for name in names if _uplink_of(name) not in site.uplinks}
-        return found
+                successors |= {name: successor for name in names if _uplink_of(name) not in site.uplinks}
+        return successors
 
 
-def find_renames(gone: Iterable[str], added: Collection[Subscription]) -> Mapping[str, str]:
+def find_renames(removed: Iterable[str], added: Collection[Subscription]) -> Mapping[str, str]:
     """Pair streams that differ only in the uplink, then those that also differ in the topic.
 
     A stream with several candidates gets none.
     """
-    found: dict[str, str] = {}
-    left = list(gone)
+    renames: dict[str, str] = {}
+    left = list(removed)
     for ending in (_without_uplink, _selection):
         candidates = [
-            (name, kept.name)
+            (name, subscription.name)
             for name in left
-            for kept in added
-            if kept.name not in found.values() and name not in found and name.endswith(ending(kept))
+            for subscription in added
+            if subscription.name not in renames.values()
+            and name not in renames
+            and name.endswith(ending(subscription))
         ]
         olds, news = [old for old, _ in candidates], [new for _, new in candidates]
-        found |= {old: new for old, new in candidates if olds.count(old) == news.count(new) == 1}
-    return found
+        renames |= {old: new for old, new in candidates if olds.count(old) == news.count(new) == 1}
+    return renames
 
 
 def _uplink_of(stream: str) -> str:
     return stream.partition(" ")[0]
 
 
-def _without_uplink(kept: Subscription) -> str:
-    return kept.name.removeprefix(kept.taker)
+def _without_uplink(subscription: Subscription) -> str:
+    return subscription.name.removeprefix(subscription.taker)
 
 
-def _selection(kept: Subscription) -> str:
-    topic = "" if kept.rule is None else kept.rule.model.topic
-    return _without_uplink(kept).removeprefix(f" {topic}" if topic else "")
+def _selection(subscription: Subscription) -> str:
+    topic = "" if subscription.rule is None else subscription.rule.model.topic
+    return _without_uplink(subscription).removeprefix(f" {topic}" if topic else "")
 
 
 def _groups(pairs: Iterable[tuple[str, str]]) -> list[set[str]]:

@@ -1,4 +1,4 @@
-"""What each uplink sends now: everything, what its rules say of slow lines, or alarms only."""
+"""Decides what each uplink sends: everything, what `on_slow_line` allows, or only alarms."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from gateway.pipeline.flow.uplink import UplinkReport
 
 
 class SendingPolicy:
-    """Of all uplinks, by name."""
+    """The throttling state of all uplinks, by uplink name."""
 
     def __init__(self, *, clock: Clock, hub: Hub, deliveries: Deliveries, budgets: Budgets) -> None:
         self.budgets: Final = budgets
@@ -29,43 +29,43 @@ class SendingPolicy:
         self._spared: Final[Counter[str]] = Counter()
 
     def line(self, name: str) -> LineWatch:
-        """Of one uplink."""
+        """Return the network link monitor of an uplink."""
         return self._lines.of(name)
 
     def reason(self, name: str) -> str:
-        """Why an uplink sends less than everything; empty where it does not."""
+        """Return why an uplink is throttled, or an empty string if it is not."""
         return self._reasons.get(name, "")
 
     def is_used_up(self, name: str) -> bool:
-        """Whether only alarms go."""
+        """Return whether the uplink's data budget is used up, so that it sends only alarms."""
         return self._done.get(name, (Sparing.NOTHING,))[0] is Sparing.ALL_BUT_ALARMS
 
     def spared(self, name: str) -> int:
-        """Values that were not sent because of that, and will not be."""
+        """Return the number of values that throttling has dropped for an uplink."""
         return self._spared[name]
 
     def keep(self, names: Collection[str]) -> None:
-        """Forget all other uplinks."""
+        """Discard the link monitors of all uplinks that are not in `names`."""
         self._lines.keep(names)
 
     def look(self, name: str, report: UplinkReport) -> None:
-        """Each second."""
+        """Update an uplink's throttling from its link state and data budget. Called every second."""
         lanes = self._deliveries.lanes_of(name)
         line = self._lines.of(name)
         line.look(report, chain.from_iterable(lanes))
         by_line = Sparing.AS_RULES_SAY if line.state.is_slow else Sparing.NOTHING
         by_budget, closed = self.budgets.look(name, report, lanes[-1])
-        wanted = max(by_line, by_budget), closed
-        if wanted[0] is not Sparing.NOTHING or self._done.get(name) != wanted:
-            streams = frozenset([one.stream.name for one in self._deliveries.of(name)])
+        desired = max(by_line, by_budget), closed
+        if desired[0] is not Sparing.NOTHING or self._done.get(name) != desired:
+            streams = frozenset([delivery.stream.name for delivery in self._deliveries.of(name)])
             self._spared[name] += self._hub.take_spared(streams)
-        if self._done.get(name) != wanted:
-            self._done[name] = wanted
-            spare(self._deliveries.of(name), *wanted, self._hub)
+        if self._done.get(name) != desired:
+            self._done[name] = desired
+            spare(self._deliveries.of(name), *desired, self._hub)
         self._reasons[name] = _reason(by_line, by_budget, closed, line.state.value)
 
     def reloaded(self) -> None:
-        """The hub may take over its part of a configuration only now: it is told again."""
+        """Clear the cached throttling state after a reload, so that it is applied to the hub again."""
         self._done.clear()
 
 

@@ -1,4 +1,4 @@
-"""What servers keep over a restart besides values: their notes in the journal, and counters they cleared."""
+"""Server state that survives a restart: events in the journal, and counters that clients have reset."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ from gateway.pipeline.flow.resettable_counters import Count, ResettableCounters,
 
 _log = logging.getLogger("gateway.counters")
 FILE: Final = "tallies"
-SAVE_EVERY_NS: Final = 60_000_000_000  # of what counters were last; what was cleared is on disk at once
+SAVE_EVERY_NS: Final = 60_000_000_000  # interval for saving counter values; a reset is saved immediately
 
 
 class ServerEventLog:
-    """As `core.ports.ServerEventLog`."""
+    """Implementation of `core.ports.ServerEventLog`."""
 
     def __init__(
         self,
@@ -45,14 +45,16 @@ class ServerEventLog:
         self._clock: Final = clock
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
-        self._saved: Mapping[str, Count] | None = None  # None: not read yet
+        self._saved: Mapping[str, Count] | None = None  # None until the file has been read
         self._next_ns = clock.monotonic_ns() + SAVE_EVERY_NS
         self._turn: Final = asyncio.Lock()
 
     def tallies(self, blocks: Iterable[TallyBlock]) -> ResettableCounters:
-        """Of a configuration, where they stood before a restart or a reload.
+        """Return the resettable counters of a configuration, with their state from before a restart or
+        reload.
 
-        Where that is not known any more each says what its device does, marked as one that began anew.
+        If the saved state is unreadable, each counter shows its device's value and is flagged as
+        discontinuous.
         """
         if self._saved is not None:
             return ResettableCounters(blocks, self._hub.tallies.counts)
@@ -66,35 +68,35 @@ class ServerEventLog:
             return ResettableCounters(blocks, {}, unknown=Count(has_jumped=True))
         return ResettableCounters(blocks, self._saved)
 
-    # For servers
+    # Interface for servers
 
     def note(self, batch: Batch) -> Receipt:
-        """As `core.ports.ServerEventLog`."""
+        """Write a server's own events to the journal."""
         return self._hub.note(batch)
 
     def frozen(self, point: str) -> Frozen | None:
-        """As `core.ports.ServerEventLog`."""
+        """Return the frozen value of a counter, or None if it has none."""
         count = self._hub.tallies.counts.get(point)
         return None if count is None else count.frozen
 
     async def freeze(self, points: Sequence[str], *, clear: bool) -> Mapping[str, Frozen]:
-        """As `core.ports.ServerEventLog`."""
+        """Freeze counters, reset them if `clear` is set, and save the result before returning it."""
         async with self._turn:
             tallies, at_ns = self._hub.tallies, self._clock.wall_ns()
             frozen = {point: self._frozen_now(point, at_ns) for point in points}
             counts = tallies.with_frozen(frozen, clear=clear)
             await self._run_in_thread(partial(self._write, counts))
             self._saved = counts
-            tallies = self._hub.tallies  # others after a reload, which go on from the same counts
-            there = [point for point in points if point in tallies.counts]
-            for batch in tallies.set(there, counts, self._clock.wall_ns(), self._clock.monotonic_ns()):
+            tallies = self._hub.tallies  # a reload may have replaced the object; the counts carry over
+            configured = [point for point in points if point in tallies.counts]
+            for batch in tallies.set(configured, counts, self._clock.wall_ns(), self._clock.monotonic_ns()):
                 self._hub.put(batch)
         return frozen
 
-    # Care
+    # Maintenance
 
     def maintain(self) -> None:
-        """Each second: what began anew is saved at once, where counters are now and then."""
+        """Save the counters: immediately after a reset, otherwise periodically. Called every second."""
         now_ns, counts = self._clock.monotonic_ns(), self._hub.tallies.counts
         is_due = now_ns >= self._next_ns
         if is_due:
@@ -103,7 +105,7 @@ class ServerEventLog:
             self._launch("save tallies", self.save())
 
     async def save(self) -> None:
-        """Where counters are now; an error in the log where that cannot be."""
+        """Save the current counter values, and log an error if that fails."""
         async with self._turn:
             counts = dict(self._hub.tallies.counts)
             if counts == self._saved:
@@ -127,4 +129,4 @@ class ServerEventLog:
 
 
 def _standing(counts: Mapping[str, Count]) -> list[tuple[str, int]]:
-    return [(name, one.base) for name, one in counts.items()]
+    return [(name, count.base) for name, count in counts.items()]

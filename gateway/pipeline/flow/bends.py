@@ -1,8 +1,9 @@
-"""Report of corners: a value is sent where the line through the values bends, as by a swinging door.
+"""Swinging-door compression: a value is reported where the trend bends.
 
-From the value that was sent last, all lines are kept that pass every value since then within the deadband.
-Where none of them reaches the next value, the value before it was a corner: it is sent, and the next line
-begins there. So straight lines between what is sent are never further from what was read than the deadband.
+Starting at the last reported value, the reporter tracks the range of slopes that pass all later values within
+the deadband. If no such line reaches the next value, the previous value is a corner: it is reported and
+starts the next line. Linear interpolation between reported values therefore stays within the deadband of the
+values read.
 """
 
 from __future__ import annotations
@@ -20,18 +21,18 @@ _NEVER_NS: Final = 1 << 63
 
 
 class _Line(msgspec.Struct):
-    """From what was sent last of one tag."""
+    """The line segment that starts at a tag's last reported value."""
 
     value: Value
-    at_ns: int  # when that was read
+    at_ns: int  # time at which `value` was read
     sent_ns: int
-    low: float = float("-inf")  # slopes that pass all values since
+    low: float = float("-inf")  # range of slopes that fit all later values
     high: float = float("inf")
-    is_flat: bool = True  # every value since is the same
+    is_flat: bool = True  # all later values equal `value`
 
 
 class BendReporter:
-    """As `Reporter`. Events, texts and switches go out as they change."""
+    """A `Reporter` that uses swinging-door compression. Events, strings and booleans are reported on change."""
 
     def __init__(
         self, layout: Layout, *, policy: ReportPolicy, columns: tuple[int, ...] | None = None
@@ -42,24 +43,24 @@ class BendReporter:
         self._own: Final = tuple(self._plain.columns)
         self._bands: Final = [deadband_of(layout, column) for column in self._own]
         self._has_lines: Final = [_has_lines(layout.points[column]) for column in self._own]
-        self._latest: Batch | None = None  # the whole layout
+        self._latest: Batch | None = None  # latest batch, with all points of the layout
         self._lines: list[_Line] = []
-        self._steps: list[int] = []  # to be sent as they are now, behind the corner before them
+        self._steps: list[int] = []  # indexes whose current value is due right after the preceding corner
         self._spared = False
         self.deadline_ns = _NEVER_NS
 
     def reports(self, policy: ReportPolicy, columns: tuple[int, ...] | None) -> bool:
-        """As `Reporter.reports`."""
+        """Return whether this reporter uses the given policy and columns."""
         return self._policy == policy and self._plain.reports(ReportPolicy(), columns)
 
     @property
     def columns(self) -> Iterable[int]:
-        """As `Reporter.columns`."""
+        """The layout columns that this reporter covers."""
         return self._own
 
     @property
     def spared(self) -> int:
-        """As `Reporter.spared`."""
+        """Number of values that throttling has dropped."""
         return self._plain.spared
 
     @spared.setter
@@ -67,15 +68,15 @@ class BendReporter:
         self._plain.spared = count
 
     def spare(self, min_ns: int, now_ns: int) -> None:
-        """As `Reporter.spare`: meanwhile changes are sent, and no corners."""
+        """Throttle like `Reporter.spare`. While throttled, changes are reported instead of corners."""
         self._plain.spare(min_ns, now_ns)
         if self._spared and not min_ns:
-            self._latest = None  # begin anew
+            self._latest = None  # restart the lines
         self._spared = min_ns > 0
         self.deadline_ns = self._plain.deadline_ns if self._spared else _NEVER_NS
 
     def offer(self, batch: Batch, now_ns: int) -> Batch | None:
-        """What goes out now: corners as they were read before, or what changed at once."""
+        """Process a batch and return the values to report: corners from the previous batch, or step changes."""
         if self._spared or batch.kind is Kind.EVENT:
             out = self._plain.offer(batch, now_ns)
             if self._spared:
@@ -96,7 +97,7 @@ class BendReporter:
         return out
 
     def due(self, now_ns: int) -> Batch | None:
-        """What changed at once behind a corner, and heartbeats."""
+        """Return the step changes that follow a corner, and the heartbeats that are due."""
         if self._spared:
             out = self._plain.due(now_ns)
             self.deadline_ns = self._plain.deadline_ns
@@ -105,7 +106,7 @@ class BendReporter:
             return None
         limit_ns = now_ns - self._policy.heartbeat_ns
         alive = (
-            [place for place, line in enumerate(self._lines) if line.sent_ns <= limit_ns]
+            [index for index, line in enumerate(self._lines) if line.sent_ns <= limit_ns]
             if self._policy.heartbeat_ns
             else []
         )
@@ -114,91 +115,95 @@ class BendReporter:
         return out
 
     def again(self, now_ns: int) -> Batch | None:
-        """As `Reporter.again`."""
+        """Return a snapshot of all current values for resending, or None if there are none yet."""
         if self._spared:
             return self._plain.again(now_ns)
         if self._latest is None:
             return None
-        told = self._send_now(range(len(self._own)), now_ns)
-        assert told is not None
-        told.kind = Kind.SNAPSHOT
-        return told
+        snapshot = self._send_now(range(len(self._own)), now_ns)
+        assert snapshot is not None
+        snapshot.kind = Kind.SNAPSHOT
+        return snapshot
 
     def standing(self, column: int) -> PointReportState | None:
-        """As `Reporter.standing`."""
+        """Return the reporting state of a column, or None if it has not been reported."""
         if self._spared:
             return self._plain.standing(column)
         if self._latest is None or column not in self._own:
             return None
-        place = self._own.index(column)
-        line = self._lines[place]
+        index = self._own.index(column)
+        line = self._lines[index]
         return PointReportState(
             policy=self._policy,
-            deadband=self._bands[place],
+            deadband=self._bands[index],
             last=line.value,
             quality=self._latest.quality_column()[column],
             sent_ns=line.sent_ns,
             is_held=not line.is_flat,
         )
 
-    # Lines
+    # Line tracking
 
     def _follow(self, before: Batch, batch: Batch, now_ns: int) -> tuple[list[int], list[int]]:
-        """Places whose value before was a corner, and those that are sent as they are now."""
+        """Return the indexes whose previous value was a corner, and those whose current value must be
+        reported.
+        """
         corners, steps = list[int](), list[int]()
         values, old, lines = batch.values, before.values, self._lines
         is_same = batch.quality == before.quality
         quality = () if is_same else batch.quality_column()
         old_quality = () if is_same else before.quality_column()
-        for place, column in enumerate(self._own):
-            line, value = lines[place], values[column]
+        for index, column in enumerate(self._own):
+            line, value = lines[index], values[column]
             has_changed = not is_same and quality[column] != old_quality[column]
             if line.is_flat and value == line.value and not has_changed:
                 continue
-            if has_changed or not self._has_lines[place]:
-                steps.append(place)
+            if has_changed or not self._has_lines[index]:
+                steps.append(index)
                 is_corner = not line.is_flat
             else:
-                is_corner = not self._reaches(place, value, before, batch)
+                is_corner = not self._reaches(index, value, before, batch)
             if is_corner:
-                corners.append(place)
-                lines[place] = _Line(old[column], before.monotonic_ns, now_ns)
-                self._reaches(place, value, before, batch)
+                corners.append(index)
+                lines[index] = _Line(old[column], before.monotonic_ns, now_ns)
+                self._reaches(index, value, before, batch)
         return corners, steps
 
-    def _reaches(self, place: int, value: Value, before: Batch, batch: Batch) -> bool:
-        """Whether a line from what was sent last reaches `value`; then only those that do are left."""
-        line, band = self._lines[place], self._bands[place]
-        begin = line.value
-        if not isinstance(value, int | float) or not isinstance(begin, int | float):
+    def _reaches(self, index: int, value: Value, before: Batch, batch: Batch) -> bool:
+        """Return whether a line from the last reported value reaches `value`; if so, narrow the range of
+        slopes.
+        """
+        line, band = self._lines[index], self._bands[index]
+        start_value = line.value
+        if not isinstance(value, int | float) or not isinstance(start_value, int | float):
             return False
         flat_ns = before.monotonic_ns - line.at_ns
         if line.is_flat and flat_ns > 0:
             line.low, line.high = -band / flat_ns, band / flat_ns
         line.is_flat = False
         took_ns = max(1, batch.monotonic_ns - line.at_ns)
-        slope, give = (value - begin) / took_ns, band / took_ns
+        slope, give = (value - start_value) / took_ns, band / took_ns
         if not line.low <= slope <= line.high:
             return False
         line.low, line.high = max(line.low, slope - give), min(line.high, slope + give)
         return True
 
-    # What goes out
+    # Output
 
-    def _send_now(self, places: Collection[int], now_ns: int) -> Batch | None:
-        """As they are now; a new line begins there."""
+    def _send_now(self, indexes: Collection[int], now_ns: int) -> Batch | None:
+        """Return a batch of the current values at the given indexes, and start a new line at each."""
         batch = self._latest
         assert batch is not None
         self._steps = []
         if not self._lines:
             self._lines = [_Line(None, 0, 0) for _ in self._own]
-        for place in places:
-            self._lines[place] = _Line(batch.values[self._own[place]], batch.monotonic_ns, now_ns)
+        for index in indexes:
+            self._lines[index] = _Line(batch.values[self._own[index]], batch.monotonic_ns, now_ns)
         self._set_deadline(now_ns)
-        return self._part(batch, places) if places else None
+        return self._part(batch, indexes) if indexes else None
 
-    def _part(self, batch: Batch, places: Collection[int]) -> Batch:
-        columns = [self._own[place] for place in places]
+    def _part(self, batch: Batch, indexes: Collection[int]) -> Batch:
+        columns = [self._own[index] for index in indexes]
         is_whole = len(columns) == len(self._layout)
         return part_of(
             batch, columns=None if is_whole else tuple(columns), rows=None if is_whole else columns

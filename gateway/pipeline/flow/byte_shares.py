@@ -1,6 +1,6 @@
-"""Who sends next, so that each gets its share of the bytes: start-time fair queueing (Goyal, 1996).
+"""Shares bandwidth between senders by weight, with start-time fair queueing (Goyal, 1996).
 
-A share that nobody uses goes to the others, and whoever had nothing to send has no claim for that time.
+An unused share goes to the other senders. An idle sender accumulates no credit.
 """
 
 from __future__ import annotations
@@ -12,20 +12,20 @@ from gateway.pipeline.flow.outbox import Entry, Outbox
 
 
 class Sender(Protocol):
-    """Something that has records, and counts the bytes of what was sent of them."""
+    """A source of records that counts the bytes sent for them."""
 
     @property
     def sent_bytes(self) -> int:
-        """Ever."""
+        """Total number of bytes sent."""
         ...
 
     def take(self) -> Entry | None:
-        """The next record; None where there is none now."""
+        """Return the next record, or None if none is available."""
         ...
 
 
 class _Turn:
-    """One sender, and when its turn is: in bytes for each unit of its weight."""
+    """A sender and its virtual start time, in bytes per unit of weight."""
 
     __slots__ = ("due", "sender", "sent_bytes", "weight")
 
@@ -37,46 +37,49 @@ class _Turn:
 
 
 class ByteShares:
-    """Implements `Sender` for several."""
+    """A `Sender` that combines several weighted senders."""
 
     def __init__(self, senders: Sequence[tuple[Sender, float]]) -> None:
-        """With their weights: those of two say how many bytes one may send for each of the other."""
+        """Initialise from (sender, weight) pairs. Bytes are shared in proportion to the weights."""
         self._turns: Final = [_Turn(sender, weight) for sender, weight in senders]
         self._now = 0.0
         self._last: _Turn | None = None
 
     @property
     def sent_bytes(self) -> int:
-        """Of all of them."""
+        """Total number of bytes sent by all senders."""
         return sum([turn.sender.sent_bytes for turn in self._turns])
 
     def take(self) -> Entry | None:
-        """From the one whose turn it is and that has something."""
+        """Return a record from the first sender in fair-queueing order that has one."""
         turns = self._turns
-        if len(turns) == 1:  # it shares with nobody
+        if len(turns) == 1:  # a single sender needs no scheduling
             return turns[0].sender.take()
         if self._last is not None:
             self._charge(self._last)
             self._last = None
         turns.sort(key=lambda turn: turn.due)
-        for place, turn in enumerate(turns):
+        for index, turn in enumerate(turns):
             entry = turn.sender.take()
             if entry is not None:
                 self._now = turn.due = max(turn.due, self._now)
                 self._last = turn
-                turns.append(turns.pop(place))  # among equals, who just had a turn is the last
+                turns.append(turns.pop(index))  # on a tie, the sender that was just served goes last
                 return entry
         return None
 
     def _charge(self, turn: _Turn) -> None:
-        """What became of the last record is sent by now. Receivers that count no bytes get turns."""
+        """Charge a sender for its last record, which has been sent by now.
+
+        The charge is at least one byte, so senders that count no bytes are served round-robin.
+        """
         sent = turn.sender.sent_bytes
         turn.due += max(1, sent - turn.sent_bytes) / turn.weight
         turn.sent_bytes = sent
 
 
 def shares_of(outboxes: Sequence[Outbox]) -> Sender:
-    """Classes of traffic share as configured, the outboxes of one class alike."""
+    """Return a sender that shares bytes between traffic classes by weight, and equally within a class."""
     if len(outboxes) == 1:
         return outboxes[0]
     classes: dict[str, list[Outbox]] = {}

@@ -15,8 +15,8 @@ from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.batch_rows import columns_of, item_at
 
-WAIT_NS: Final = 2 * NS_PER_S  # for a newer value, which makes the repetition unnecessary
-_RESOLUTION_NS: Final = 1_000_000  # of the times in payloads
+WAIT_NS: Final = 2 * NS_PER_S  # time to wait for a newer value, which makes the repetition unnecessary
+_RESOLUTION_NS: Final = 1_000_000  # resolution of timestamps in payloads
 
 
 class Corrections:
@@ -31,7 +31,7 @@ class Corrections:
         self._waits: Final[dict[int, tuple[int, int]]] = {}  # the time of the last repetition, the next wait
 
     def note_ahead(self, columns: Iterable[int], wall_ns: int) -> None:
-        """Note the last values that will sort after a record with the gateway's time `wall_ns`."""
+        """Record the columns whose last value will sort after a record with the gateway time `wall_ns`."""
         times = self._snapshot.source_ns
         for column in columns:
             if (time_ns := item_at(times, column) or 0) > wall_ns:
@@ -42,7 +42,7 @@ class Corrections:
 
         A repetition can hide the next values of a slow clock. The wait then doubles, so that this ends.
         """
-        snapshot, found = self._snapshot, []
+        snapshot, due_columns = self._snapshot, []
         for column, floor_ns in list(self.hidden.items()):
             repeated_ns, wait_ns = self._waits.get(column, (0, 0))
             if repeated_ns != floor_ns:
@@ -53,8 +53,8 @@ class Corrections:
             elif now_ns - item_at(snapshot.monotonic_ns, column) >= wait_ns:
                 del self.hidden[column]
                 self._waits[column] = item_at(snapshot.received_ns, column), 2 * wait_ns
-                found.append(column)
-        return found
+                due_columns.append(column)
+        return due_columns
 
     def take_overtaken(self, wall_ns: int) -> list[int]:
         """Return the columns whose value sorts before a record of a fast clock that is now in the past."""
@@ -69,16 +69,16 @@ class Corrections:
 
     def without_doubt(self, wall_ns: int, now_ns: int) -> Iterator[Batch]:
         """Yield the values that are still uncertain because of a clock that has since been corrected."""
-        times, own = self._snapshot.source_ns, dict[int, Quality]()
+        times, driver_qualities = self._snapshot.source_ns, dict[int, Quality]()
         for column, (time_ns, quality) in self.doubted.items():
             if item_at(times, column) == time_ns:
-                own[column], self.wrong[column] = quality, time_ns
+                driver_qualities[column], self.wrong[column] = quality, time_ns
         self.doubted.clear()
-        for batch in self.repeated(own):
+        for batch in self.repeated(driver_qualities):
             # The gateway's clock may be the one that was set. The result sorts after the uncertain record.
             batch.received_ns = wall_ns - (now_ns - batch.monotonic_ns) + _RESOLUTION_NS
             pairs = zip(columns_of(batch), batch.quality_column(), strict=True)
-            batch.quality = tuple([_trusted(shown, own[column]) for column, shown in pairs])
+            batch.quality = tuple([_trusted(current, driver_qualities[column]) for column, current in pairs])
             yield batch
 
     def repeated(self, columns: Iterable[int]) -> Iterator[Batch]:
@@ -88,7 +88,7 @@ class Corrections:
             yield batch
 
 
-def _trusted(shown: Quality, own: Quality) -> Quality:
-    """Remove the doubt about the clock from a quality. `own` is the quality that the driver gave."""
-    rest = shown & ~q.CLOCK_NOT_SYNCHRONISED
-    return own if rest == q.UNCERTAIN else rest
+def _trusted(current: Quality, driver_quality: Quality) -> Quality:
+    """Remove the doubt about the clock from a quality. `driver_quality` is the quality that the driver gave."""
+    rest = current & ~q.CLOCK_NOT_SYNCHRONISED
+    return driver_quality if rest == q.UNCERTAIN else rest

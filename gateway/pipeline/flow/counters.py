@@ -1,4 +1,4 @@
-"""What calculated tags remember over restarts: so counters go on, and detectors know what they learned."""
+"""Persists the state of calculated tags, so that counters and detectors resume after a restart."""
 
 from __future__ import annotations
 
@@ -14,43 +14,46 @@ from gateway.disk.whole import WholeFile
 from gateway.pipeline.flow.virtual_plan import VirtualPoint
 
 FILE: Final = "counters"
-SPANS: Final = "spans"  # the same for tags over time, which are many
+SPANS: Final = "spans"  # separate file for time-window tags, which can be numerous
 
 
 class Count(msgspec.Struct, frozen=True):
-    """The last value of one tag that was not bad."""
+    """The last value of a tag whose quality was not bad."""
 
     tag: str  # device/tag
-    of: str  # what it was calculated by: another expression begins anew
+    of: str  # signature of the calculation; the tag restarts if it changes
     value: bool | int | float | str
 
 
 class CounterFile:
-    """Every method blocks."""
+    """The file that stores the state of calculated tags. All methods block."""
 
     def __init__(self, filesystem: FileSystem, directory: Path, name: str = FILE) -> None:
         self._file = WholeFile(filesystem, directory / name)
 
     def read(self) -> tuple[Count, ...]:
-        """Raises `StorageError` where it is damaged."""
+        """Return the stored values. Raises `StorageError` if the file is corrupt."""
         return self._file.read_json(tuple[Count, ...], default=())
 
     def write(self, counts: Iterable[Count]) -> None:
-        """Durable once it returns. Raises `StorageError`."""
+        """Write the values durably. Raises `StorageError` on failure."""
         self._file.write(msgspec.json.encode(tuple(counts)))
 
 
 def start_of(point: VirtualPoint, counts: Mapping[str, Count]) -> Value:
-    """What `prev` is at first: as it was before the restart, else as configured."""
-    found = counts.get(point.shown.point.name)
-    if found is None or found.of != what(point):
+    """Return the initial value of `prev`: the value saved before the restart, or else the configured one."""
+    saved = counts.get(point.shown.point.name)
+    if saved is None or saved.of != what(point):
         return point.start
-    return float(found.value) if isinstance(point.start, float) else found.value  # JSON may have 5 for 5.0
+    return float(saved.value) if isinstance(point.start, float) else saved.value  # JSON may have 5 for 5.0
 
 
 def what(point: VirtualPoint) -> str:
-    """By which a tag is the same as before, whatever else changed around it."""
-    said = f"{point.shown.expression.source}, from {point.start!r}"
+    """Return a signature of a tag's calculation, used to check that saved state still applies."""
+    signature = f"{point.shown.expression.source}, from {point.start!r}"
     if point.detector is None:
-        return said
-    return f"{said}, learned in {point.detector.learn_s:g} s of {' '.join([one.tag for one in point.inputs])}"
+        return signature
+    return (
+        f"{signature}, learned in {point.detector.learn_s:g} s "
+        f"of {' '.join([source.tag for source in point.inputs])}"
+    )

@@ -1,4 +1,4 @@
-"""What one taker still has to be told: its outboxes, with their shares."""
+"""The queue of records for one consumer, drawn from its outboxes by priority and share."""
 
 from __future__ import annotations
 
@@ -9,25 +9,25 @@ from gateway.pipeline.flow.outbox import Entry, Outbox
 
 
 class DeliveryQueue:
-    """Records for one uplink, or for one group of a server's clients, none of which may be missed.
+    """Records that must all be delivered to one uplink, or to one group of a server's clients.
 
-    For a server: `online` once the peer takes data, then `take` until it gives None, and again after each
-    call of `on_wake`. An entry is a batch of one layout; `Entry.acknowledge` it once the peer has confirmed
-    all of it, or `send_again` what the peer did not confirm before it left. `offline` frees the memory: what
-    comes meanwhile is read from the journal later, also after a restart. Entries of one point keep their
-    order.
+    A server calls `online` once the peer accepts data, then `take` until it returns None, and again after
+    each `on_wake` callback. An entry is a batch of one layout. Call `Entry.acknowledge` once the peer has
+    confirmed all of it, or `send_again` for entries that were unconfirmed when the peer disconnected.
+    `offline` frees the memory: records that arrive meanwhile are read from the journal later, even after a
+    restart. Entries of one point keep their order.
     """
 
     def __init__(self, on_wake: Callable[[], None] = lambda: None) -> None:
-        """`on_wake()`: there is something to take; called often, so it should only note that."""
+        """Initialise the queue. `on_wake()` signals available records; it is called often and must be cheap."""
         self.wake = on_wake
         self.is_online = False
         self._lanes: tuple[tuple[Outbox, ...], ...] = ()
-        self._shares: tuple[Sender, ...] = ()  # of each lane
+        self._shares: tuple[Sender, ...] = ()  # one sender per lane
         self._urgent: frozenset[Outbox] = frozenset()
 
     def connect(self, lanes: Sequence[Sequence[Outbox]]) -> None:
-        """The outboxes from now on, the most urgent lane first."""
+        """Replace the outboxes. Lanes are ordered by priority, highest first."""
         self._lanes = tuple(map(tuple, lanes))
         self._shares = tuple(map(shares_of, self._lanes))
         self._urgent = frozenset(self._lanes[0]) if len(self._lanes) > 1 else frozenset()
@@ -36,23 +36,23 @@ class DeliveryQueue:
                 outbox.online()
 
     def outboxes(self) -> list[Outbox]:
-        """All of them."""
+        """Return the outboxes of all lanes."""
         return [outbox for lane in self._lanes for outbox in lane]
 
     def online(self) -> None:
-        """The far end takes records."""
+        """Start delivery, because the peer accepts records."""
         self.is_online = True
         for outbox in self.outboxes():
             outbox.online()
 
     def offline(self) -> None:
-        """The far end is gone."""
+        """Stop delivery, because the peer has disconnected."""
         self.is_online = False
         for outbox in self.outboxes():
             outbox.offline()
 
     def take(self) -> Entry | None:
-        """From the most urgent lane that has something; outboxes of one lane share by bytes."""
+        """Return an entry from the highest-priority lane that has one. Outboxes of a lane share by bytes."""
         for shares in self._shares:
             entry = shares.take()
             if entry is not None:
@@ -60,50 +60,51 @@ class DeliveryQueue:
         return None
 
     def take_some(self, values: int) -> list[Entry]:
-        """As `take`, several that are sent one behind the other: until they have so many values together.
+        """Return consecutive entries of one lane until they total at least `values` values.
 
-        Where outboxes share, it is one: only what became of it says whose turn is next.
+        If several outboxes share the lane, return only one entry, because its sent size decides which is
+        next.
         """
         for shares in self._shares:
-            found: list[Entry] = []
+            entries: list[Entry] = []
             while values > 0 and (entry := shares.take()) is not None:
-                found.append(entry)
+                entries.append(entry)
                 values -= len(entry.batch.values)
                 if shares.__class__ is ByteShares:
                     break
-            if found:
-                return found
+            if entries:
+                return entries
         return []
 
     def take_urgent(self) -> Entry | None:
-        """From the most urgent of several lanes."""
+        """Return an entry from the highest-priority lane; None if it is empty or is the only lane."""
         return self._shares[0].take() if len(self._shares) > 1 else None
 
     def is_urgent(self, entry: Entry) -> bool:
-        """Whether it came from there."""
+        """Return whether the entry came from the highest-priority lane of several."""
         return entry.outbox in self._urgent
 
     def send_again(self, entries: Sequence[Entry]) -> None:
-        """The far end left before it confirmed these: they come again, in order, before newer ones."""
+        """Requeue entries that the peer did not confirm. They are resent in order, before newer ones."""
         for entry in entries:
             entry.outbox.send_again(entry)
 
     @property
     def is_behind(self) -> bool:
-        """Whether something is still to be read from the journal."""
+        """Whether records remain to be read from the journal."""
         return any(outbox.is_behind for outbox in self.outboxes())
 
     @property
     def backlog(self) -> int:
-        """Records not acknowledged, about."""
+        """Approximate number of unacknowledged records."""
         return sum(outbox.backlog for outbox in self.outboxes())
 
     @property
     def window(self) -> int:
-        """Records that wait in memory."""
+        """Number of records buffered in memory."""
         return sum(outbox.window for outbox in self.outboxes())
 
     @property
     def lost(self) -> int:
-        """Records that the journal had no room for any more before they could be told."""
+        """Number of records that the full journal dropped before they were delivered."""
         return sum(outbox.lost for outbox in self.outboxes())

@@ -1,4 +1,4 @@
-"""What all detectors share: their interface, their settings and the score that they show."""
+"""The interface, settings and peak score that all anomaly detectors share."""
 
 from __future__ import annotations
 
@@ -12,35 +12,38 @@ from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S
 from gateway.core.quality import Quality
 
-SHOWN_SHARE: Final = 40  # how long what was unusual is shown: of a week four hours
+SHOWN_SHARE: Final = 40  # a peak score is held for the learning period divided by this: about 4 h for a week
 Judged: TypeAlias = tuple[float | None, Quality]
 
 
 class ReadingTime(msgspec.Struct, frozen=True):
-    """When values were read."""
+    """The time at which values were read."""
 
     wall_ns: int
-    seconds: float  # since those before
+    seconds: float  # time since the previous values
 
 
 class Detector(Protocol):
-    """It says a number of values, or a quality that tells why it cannot. All it knows are its fields."""
+    """Computes a number from input values, or a quality that explains why it cannot.
+
+    Its fields are its whole state.
+    """
 
     def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
-        """Say it, and learn."""
+        """Return the result and quality for the values, and learn from them."""
 
 
 class Setting(msgspec.Struct, frozen=True):
-    """What users say of a detector."""
+    """The user's configuration of a detector."""
 
     function: str
     learn_s: float
-    deadband: float  # of the result of `despike`: smaller spikes are none
-    zone: tzinfo | None = None  # in which days begin
+    deadband: float  # for `despike`: smaller deviations do not count as spikes
+    zone: tzinfo | None = None  # time zone that defines the start of a day
 
 
 def learning(setting: Setting) -> str:
-    """When it begins to say something, for people."""
+    """Return a human-readable description of the learning period and of when results begin."""
     begins = {"outlier": "after a tenth of it", "season": "on the third day", "unusual": "after it"}
     if setting.function not in begins:
         return ""
@@ -48,13 +51,13 @@ def learning(setting: Setting) -> str:
 
 
 class PeakScore(msgspec.Struct):
-    """The highest score of late."""
+    """The highest recent anomaly score."""
 
     score: float = 0.0
     rest_s: float = 0.0
 
     def of(self, score: float, seconds: float, learn_s: float) -> float:
-        """What is shown for a score."""
+        """Record a score and return the score to publish, which holds a peak above 1 for a while."""
         self.rest_s -= seconds
         if self.rest_s <= 0:
             self.score = 0.0

@@ -1,7 +1,7 @@
-"""What is unusual: detectors that learn from a tag what is normal for it. Pure, with time as an argument.
+"""Anomaly detectors that learn a tag's normal behaviour. They do no I/O and take the time as an argument.
 
-Each compares a short mean with the long run, in units of what normal days never exceed: above 1
-is unusual. What was unusual is shown for a while, so that it gives one alarm and not twenty.
+Each compares a short-term mean with the long-term one. The score is scaled so that normal days stay below 1.
+A score above 1 is held for a while, so that an anomaly raises one alarm instead of many.
 """
 
 from __future__ import annotations
@@ -27,18 +27,19 @@ from gateway.pipeline.flow.detection import (
 from gateway.pipeline.flow.long_run import MAD_TO_DEVIATION, LongRun, clip, moved, share
 from gateway.pipeline.translate.expression import middle
 
-GAP_SHARE: Final = 100  # of longer ones nothing is learned but this share
-FIRST_SHARE: Final = 10  # nothing is said before so much was seen
-DEVIATIONS: Final = 4.0  # of the long run that are unusual
-SLOTS: Final = 96  # of a day: quarters of an hour
+GAP_SHARE: Final = 100  # a gap between values counts as at most the learning period divided by this
+FIRST_SHARE: Final = 10  # no result until the learning period divided by this has been observed
+DEVIATIONS: Final = 4.0  # number of long-term deviations that counts as an anomaly
+SLOTS: Final = 96  # quarter-hour slots per day
 SLOT_S: Final = DAY_S / SLOTS
-DAYS_FIRST: Final = 1.9  # nothing is compared with fewer
-SPREAD_SHARED: Final = 0.03  # of the variance of all: a few days say little of each quarter of an hour
+DAYS_FIRST: Final = 1.9  # days of data that a slot needs before it is used
+# share of the mean variance added to each slot, since a few days give a poor estimate
+SPREAD_SHARED: Final = 0.03
 EDGE_DEVIATIONS: Final = 40.0  # the edges of a daily peak can be this far from the interpolated usual value
 SIMILAR: Final = 4.0  # two extreme values are alike if they differ by at most this factor
-SPIKE_OF: Final = 7  # values that are compared with each other
+SPIKE_OF: Final = 7  # window size of the spike filter
 SPIKE_DEVIATIONS: Final = 3 * MAD_TO_DEVIATION  # in median absolute deviations
-REPEAT_SHARE: Final = 10_000  # a held value is judged again after this share of `learn`
+REPEAT_SHARE: Final = 10_000  # a held value is evaluated again after `learn` divided by this
 SPIKE_REPEAT_S: Final = 3.0  # `despike` counts a held value again after this time
 LARGEST: Final = 1e100  # larger values are clipped, so that their squares do not overflow
 
@@ -46,13 +47,13 @@ _NOT_YET: Final[Judged] = (None, BAD | NOT_YET_READ)
 
 
 class Outlier(msgspec.Struct):
-    """Against the long run."""
+    """Detector that compares a value with its long-term mean."""
 
     run: LongRun = msgspec.field(default_factory=LongRun)
     shown: PeakScore = msgspec.field(default_factory=PeakScore)
 
     def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
-        """See `Detector`."""
+        """Return the anomaly score against the long-term mean, and learn the value."""
         score = self.run.deviations(values[0], moment.seconds, setting.learn_s) / DEVIATIONS
         return self._said(score, moment, setting)
 
@@ -68,25 +69,26 @@ class UnconfirmedPeak(msgspec.Struct):
 
     usual: float
     spread: float
-    size: float  # of that value, from the mean of the whole day
+    size: float  # distance of the extreme value from the mean of the whole day
     since_s: float
 
 
 class Season(Outlier):
-    """Against what is usual at this time of the day."""
+    """Detector that compares a value with what is usual at this time of day."""
 
     usual: list[float] = msgspec.field(default_factory=lambda: [0.0] * SLOTS)
     spread: list[float] = msgspec.field(default_factory=lambda: [0.0] * SLOTS)  # variances
     seen_s: list[float] = msgspec.field(default_factory=lambda: [0.0] * SLOTS)
-    level: LongRun = msgspec.field(default_factory=LongRun)  # of the whole day, to recognise extreme values
+    # statistics of the whole day, to recognise extreme values
+    level: LongRun = msgspec.field(default_factory=LongRun)
     peaks: dict[int, UnconfirmedPeak] = {}  # by slot
 
     def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
-        """See `Detector`."""
+        """Return the anomaly score for this time of day, and learn the value."""
         local = datetime.fromtimestamp(moment.wall_ns / NS_PER_S, setting.zone)
-        place = (local.hour * 3600 + local.minute * 60 + local.second) / SLOT_S
-        slot, value = int(place), values[0]
-        usual = self._usual(place)
+        position = (local.hour * 3600 + local.minute * 60 + local.second) / SLOT_S
+        slot, value = int(position), values[0]
+        usual = self._usual(position)
         spread = math.sqrt(self.spread[slot] + sum(self.spread) / SLOTS * SPREAD_SHARED)
         self._learn(value, slot, moment.seconds, setting.learn_s)
         if usual is None:
@@ -125,22 +127,22 @@ class Season(Outlier):
         if is_confirmed:
             self.usual[slot], self.spread[slot] = peak.usual, peak.spread
 
-    def _usual(self, place: float) -> float | None:
-        """Between the middles of two quarters of an hour, if both are known."""
-        before = math.floor(place - 0.5)
+    def _usual(self, position: float) -> float | None:
+        """Interpolate the usual value between the centres of two slots; None if either has too little data."""
+        before = math.floor(position - 0.5)
         first, second = before % SLOTS, (before + 1) % SLOTS
         if min(self.seen_s[first], self.seen_s[second]) < DAYS_FIRST * SLOT_S:
             return None
-        return self.usual[first] + (place - 0.5 - before) * (self.usual[second] - self.usual[first])
+        return self.usual[first] + (position - 0.5 - before) * (self.usual[second] - self.usual[first])
 
 
 class Despike(msgspec.Struct):
-    """Takes single wrong values out: Hampel's filter over the last ones."""
+    """Removes isolated spikes with a Hampel filter over the most recent values."""
 
     last: list[float] = msgspec.field(default_factory=list)
 
     def judge(self, values: Sequence[float], _moment: ReadingTime, setting: Setting) -> Judged:
-        """See `Detector`."""
+        """Return the value, or the median of the recent values if it is a spike."""
         self.last = [*self.last[1 - SPIKE_OF :], values[0]]
         usual = middle(*self.last)
         spread = middle(*[abs(value - usual) for value in self.last])
@@ -185,7 +187,7 @@ class DetectorAtWork:
         return self._advance(values, wall_ns, monotonic_ns)
 
     def repeat(self, wall_ns: int, monotonic_ns: int) -> Judged | None:
-        """Judge the held values again. Return None if there are none, or if it is too early."""
+        """Evaluate the held values again. Return None if there are none, or if it is too early."""
         if self._held is None or self._monotonic_ns is None:
             return None
         is_despike = self.setting.function == "despike"
@@ -205,22 +207,22 @@ class DetectorAtWork:
         return self._detector.judge(values, ReadingTime(wall_ns, seconds), self.setting)
 
     def adopt(self, before: DetectorAtWork) -> None:
-        """Take over the state from before a reload. The settings may differ."""
+        """Copy the state of the detector from before a reload. The settings may differ."""
         self._detector, self._monotonic_ns, self._held = before._detector, before._monotonic_ns, before._held
 
     def kept(self) -> str:
-        """What it knows, for a restart."""
+        """Return the learned state as JSON, to be saved for a restart."""
         return msgspec.json.encode(self._detector).decode()
 
-    def restore(self, kept: str) -> None:
-        """As it was; what another version kept is learned anew."""
+    def restore(self, state: str) -> None:
+        """Restore saved state. Incompatible state from another version is ignored and learned again."""
         with contextlib.suppress(msgspec.MsgspecError):
-            self._detector = msgspec.json.decode(kept, type=_made(self.setting))
+            self._detector = msgspec.json.decode(state, type=_made(self.setting))
 
 
 def _made(setting: Setting) -> type[Any]:
     if setting.function == "unusual":
-        from gateway.pipeline.flow.joint_detector import JointDetector  # where somebody has one
+        from gateway.pipeline.flow.joint_detector import JointDetector  # imported only when used
 
         return JointDetector
     return {"outlier": Outlier, "season": Season, "despike": Despike}[setting.function]

@@ -14,10 +14,11 @@ from gateway.core.figures import duration
 _log = logging.getLogger("gateway.links")
 
 OFFSET_MAX_NS: Final = 300 * NS_PER_S  # a clock with a larger offset is far off
-STEP_NS: Final = NS_PER_S  # smaller differences between two clocks are taken for latency
+STEP_NS: Final = NS_PER_S  # smaller differences between two clocks are treated as latency
 PACE_NS: Final = 2 * NS_PER_S  # how long old timestamps must keep pace with real time to prove an offset
-RECOVERY_NS: Final = 60 * NS_PER_S  # without a wrong timestamp, before that of any other tag ends the warning
-DELAY_MAX_NS: Final = 3300 * NS_PER_S  # of a tag whose device has the right time; less than a time zone
+RECOVERY_NS: Final = 60 * NS_PER_S  # time without a wrong timestamp after which any tag can end the warning
+# longest delivery delay of a tag whose device clock is right; under a time zone
+DELAY_MAX_NS: Final = 3300 * NS_PER_S
 LOG_EVERY_NS: Final = 600 * NS_PER_S
 YEAR_NS: Final = 365 * 86_400 * NS_PER_S
 _NEVER_SET_NS: Final = 1_704_067_200 * NS_PER_S  # 2024: an unsynchronised gateway clock before it is wrong
@@ -75,7 +76,7 @@ class DeviceClock:
         return False
 
     def interrupt(self) -> None:
-        """Note an outage: timestamps from before and after it do not form a run."""
+        """Record an outage: timestamps from before and after it do not form a run."""
         self._anchor = None
 
     def note_wrong(self, tag: str, offset_ns: int) -> None:
@@ -85,7 +86,10 @@ class DeviceClock:
         self._log_change()
 
     def is_suspect(self, tag: str) -> bool:
-        """Return whether an inferred lag applies to `tag`. With a reported clock, it is one tag's own."""
+        """Return whether an inferred lag applies to `tag`.
+
+        If the device reports its clock, a lag affects one tag only.
+        """
         return self.reported_ns is None or self._wrong is None or self._wrong[0] == tag
 
     def check_gateway_clock(self) -> None:

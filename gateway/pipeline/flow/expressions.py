@@ -1,4 +1,4 @@
-"""Tags with an expression: what the driver read becomes what everybody sees, before image and journal."""
+"""Applies tag expressions to the driver's raw values before they reach the image and the journal."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from gateway.core.ports import CommandTarget, JudgingTarget, RoundingTarget, Sel
 from gateway.core.quality import BAD, INVALID, NOT_YET_READ, OUT_OF_RANGE, OVERFLOW, UNCERTAIN, Quality, worst
 from gateway.pipeline.translate.expression import NAMES, Expression, compile_block
 
-INTEGER_MIN: Final = -(2**63)  # what a journal and a payload carry exactly, signed and unsigned
+INTEGER_MIN: Final = -(2**63)  # range of integers that the journal and payloads represent exactly
 INTEGER_MAX: Final = 2**64 - 1
 CLASSES: Final[dict[ValueType, type | tuple[type, ...]]] = {
     ValueType.BOOL: bool,
@@ -32,52 +32,57 @@ Write = Callable[[Value], Value]
 
 
 class TagExpression(msgspec.Struct, frozen=True):
-    """What one tag shows. `below` and `above` its range it is good, uncertain or bad."""
+    """A tag's expression and result type. `below` and `above` give the quality of out-of-range results."""
 
     point: Point
-    given: ValueType  # what the driver gives
+    given: ValueType  # type of the driver's raw value
     expression: Expression
     below: str = "uncertain"
     above: str = "uncertain"
 
     @property
     def has_memory(self) -> bool:
-        """Whether it looks back."""
+        """Whether the expression uses the previous sample (`prev` or `dt`)."""
         return "prev" in self.expression.names or "dt" in self.expression.names
 
     def result(self, value: Value, quality: Quality) -> Made:
-        """What is shown for a value that is not bad, of an expression of `value` alone."""
+        """Return the result and quality for a raw value that is not bad. The expression may use only `value`."""
         if not isinstance(value, CLASSES[self.given]):
             return None, worst(quality, BAD | INVALID)
         return self.judged((value,), quality)
 
     def judged(self, arguments: tuple[Value, ...], quality: Quality) -> Made:
-        """Call it; what has no result is bad, and nothing is raised."""
+        """Evaluate the expression. An arithmetic error gives a bad quality instead of an exception."""
         try:
-            made = self.expression.call(*arguments)
+            result = self.expression.call(*arguments)
         except OverflowError:
             return None, worst(quality, BAD | OVERFLOW)
         except (ArithmeticError, ValueError):  # a division by zero, the root of a negative number
             return None, worst(quality, BAD | INVALID)
-        return self.fitted(made, quality)
+        return self.fitted(result, quality)
 
-    def fitted(self, made: Value, quality: Quality) -> Made:
-        """A result as the tag shows it: in its type, and judged by its range."""
+    def fitted(self, result: Value, quality: Quality) -> Made:
+        """Convert a result to the tag's type, and set its quality according to the tag's range."""
         kind = self.point.type
-        if kind is ValueType.FLOAT and isinstance(made, int):
+        if kind is ValueType.FLOAT and isinstance(result, int):
             try:
-                made = float(made)
+                result = float(result)
             except OverflowError:
                 return None, worst(quality, BAD | OVERFLOW)
-        if isinstance(made, float) and not math.isfinite(made):
-            return None, worst(quality, BAD | (INVALID if math.isnan(made) else OVERFLOW))
-        if kind is ValueType.INT and isinstance(made, int) and not INTEGER_MIN <= made <= INTEGER_MAX:
+        if isinstance(result, float) and not math.isfinite(result):
+            return None, worst(quality, BAD | (INVALID if math.isnan(result) else OVERFLOW))
+        if kind is ValueType.INT and isinstance(result, int) and not INTEGER_MIN <= result <= INTEGER_MAX:
             return None, worst(quality, BAD | OVERFLOW)
         low, high = self.point.low, self.point.high
-        if isinstance(made, int | float) and low is not None and high is not None and not low <= made <= high:
-            beyond = _BEYOND[self.below if made < low else self.above]
-            return (None if beyond & BAD else made), worst(quality, beyond) if beyond else quality
-        return made, quality
+        if (
+            isinstance(result, int | float)
+            and low is not None
+            and high is not None
+            and not low <= result <= high
+        ):
+            beyond = _BEYOND[self.below if result < low else self.above]
+            return (None if beyond & BAD else result), worst(quality, beyond) if beyond else quality
+        return result, quality
 
 
 def is_time_a_factor(node: ast.AST, *, is_in_product: bool = False) -> bool:
@@ -99,7 +104,7 @@ def is_time_a_factor(node: ast.AST, *, is_in_product: bool = False) -> bool:
 
 
 class _Memory(msgspec.Struct):
-    """The last good value of a tag, as the driver gave it."""
+    """The last good raw value of a tag."""
 
     value: Value
     source_ns: int | None
@@ -107,78 +112,91 @@ class _Memory(msgspec.Struct):
 
 
 class FastPath:
-    """Many results at once: where every value is good and as expected, and every result too."""
+    """Evaluates many expressions in one call, for the common case that all values and results are valid."""
 
     def __init__(self, parts: Sequence[tuple[Mapping[str, int], TagExpression]]) -> None:
-        """Each with the places of the values that its names mean."""
-        tags = [one for _, one in parts]
-        self._call = compile_block((places, one.expression) for places, one in parts)
-        self._shown = tuple(_CLASS[one.point.type] for one in tags)
-        types = {one.point.type for one in tags}
+        """Compile the expressions. Each comes with a mapping from its variable names to value indexes."""
+        tags = [tag for _, tag in parts]
+        self._call = compile_block((indexes, tag.expression) for indexes, tag in parts)
+        self._shown = tuple(_CLASS[tag.point.type] for tag in tags)
+        types = {tag.point.type for tag in tags}
         self._has_whole = ValueType.INT in types
         self._has_text = ValueType.STRING in types
         limits = [
-            (place, one.point.low, one.point.high)
-            for place, one in enumerate(tags)
-            if one.point.low is not None and one.point.high is not None
+            (index, tag.point.low, tag.point.high)
+            for index, tag in enumerate(tags)
+            if tag.point.low is not None and tag.point.high is not None
         ]
-        self._limited = tuple([place for place, _, _ in limits])
+        self._limited = tuple([index for index, _, _ in limits])
         self._lows = [low for _, low, _ in limits]
         self._highs = [high for _, _, high in limits]
 
     def results(self, values: Sequence[Value]) -> tuple[Any, ...] | None:
-        """None where something is not: then each is to be looked at. The classes of the values are right."""
+        """Return all results, or None if any is invalid and the tags must be evaluated one by one.
+
+        The caller has checked the types of the values.
+        """
         try:
-            made: tuple[Any, ...] = self._call(values)
-            if tuple([one.__class__ for one in made]) != self._shown:
-                pairs = zip(made, self._shown, strict=True)
-                made = tuple(float(one) if kind is float else one for one, kind in pairs)
-                if tuple([one.__class__ for one in made]) != self._shown:
+            results: tuple[Any, ...] = self._call(values)
+            if tuple([result.__class__ for result in results]) != self._shown:
+                pairs = zip(results, self._shown, strict=True)
+                results = tuple(float(result) if kind is float else result for result, kind in pairs)
+                if tuple([result.__class__ for result in results]) != self._shown:
                     return None
-            numbers = [one for one in made if one.__class__ is not str] if self._has_text else made
+            numbers = (
+                [result for result in results if result.__class__ is not str] if self._has_text else results
+            )
             if not math.isfinite(sum(numbers)):
                 return None
         except (ArithmeticError, ValueError):
             return None
         if self._has_whole and (min(numbers) < INTEGER_MIN or max(numbers) > INTEGER_MAX):
             return None
-        limited = made if len(self._limited) == len(made) else [made[place] for place in self._limited]
+        limited = (
+            results if len(self._limited) == len(results) else [results[index] for index in self._limited]
+        )
         for low, number, high in zip(self._lows, limited, self._highs, strict=True):
             if not low <= number <= high:
                 return None
-        return made
+        return results
 
 
 class BlockExpressions:
-    """The expressions of one layout, with what they remember."""
+    """The expressions of one layout, with their previous values."""
 
     def __init__(self, layout: Layout, tags: Mapping[str, TagExpression]) -> None:
         self.tags: Final = dict(tags)
-        self._by_column: Final = {layout.index[tag]: one for tag, one in tags.items()}
+        self._by_column: Final = {layout.index[tag]: tag_expression for tag, tag_expression in tags.items()}
         self._memory: dict[int, _Memory] = {}
         self._picks: Final = {
-            column: tuple(NAMES.index(name) for name in one.expression.names)
-            for column, one in self._by_column.items()
+            column: tuple(NAMES.index(name) for name in tag_expression.expression.names)
+            for column, tag_expression in self._by_column.items()
         }
         self._restarts_after_outage: Final = frozenset(
             column
             for column, tag in self._by_column.items()
             if "dt" in tag.expression.names and is_time_a_factor(tag.expression.tree)
         )
-        alone = all(one.expression.names == ("value",) for one in tags.values())
+        alone = all(tag_expression.expression.names == ("value",) for tag_expression in tags.values())
         self._columns: Final = tuple(self._by_column)
         self._is_whole: Final = self._columns == tuple(range(len(layout)))
-        self._given: Final = tuple(_CLASS[one.given] for one in self._by_column.values())
+        self._given: Final = tuple(
+            _CLASS[tag_expression.given] for tag_expression in self._by_column.values()
+        )
         self._quick: Final = (
-            FastPath([({"value": column}, one) for column, one in self._by_column.items()]) if alone else None
+            FastPath(
+                [({"value": column}, tag_expression) for column, tag_expression in self._by_column.items()]
+            )
+            if alone
+            else None
         )
 
     def is_like(self, other: BlockExpressions) -> bool:
-        """Whether it does the same, so that what it remembers may stay."""
+        """Return whether `other` has the same expressions, so that the state can be kept."""
         return _what(self) == _what(other)
 
     def apply(self, batch: Batch) -> None:
-        """Put the results in the place of the values, with their qualities."""
+        """Replace the batch's values and qualities with the results of the expressions."""
         if self._quick is not None and self._apply_at_once(batch, self._quick):
             return
         columns = range(len(batch.values)) if batch.columns is None else batch.columns
@@ -187,50 +205,54 @@ class BlockExpressions:
         qualities = list(quality) if isinstance(quality, tuple) else [quality] * len(values)
         by_column = self._by_column
         for row, column in enumerate(columns):
-            one = by_column.get(column)
-            if one is None:
+            tag_expression = by_column.get(column)
+            if tag_expression is None:
                 continue
             if qualities[row] & BAD or values[row] is None:
                 values[row] = None
                 if column in self._restarts_after_outage:
                     self._memory.pop(column, None)
-            elif one.expression.names == ("value",):
-                values[row], qualities[row] = one.result(values[row], qualities[row])
+            elif tag_expression.expression.names == ("value",):
+                values[row], qualities[row] = tag_expression.result(values[row], qualities[row])
             else:
-                values[row], qualities[row] = self._with_memory(batch, row, column, one, qualities[row])
+                values[row], qualities[row] = self._with_memory(
+                    batch, row, column, tag_expression, qualities[row]
+                )
         batch.values = tuple(values)
         first = qualities[0] if qualities else quality
-        batch.quality = first if all(one == first for one in qualities) else tuple(qualities)
+        batch.quality = first if all(row_quality == first for row_quality in qualities) else tuple(qualities)
 
     def _apply_at_once(self, batch: Batch, quick: FastPath) -> bool:
-        """Whether that was possible."""
+        """Try to evaluate the batch on the fast path, and return whether that succeeded."""
         if batch.columns is not None or not isinstance(batch.quality, int) or batch.quality & BAD:
             return False
-        given = batch.values if self._is_whole else [batch.values[column] for column in self._columns]
-        if tuple([value.__class__ for value in given]) != self._given:
+        raw_values = batch.values if self._is_whole else [batch.values[column] for column in self._columns]
+        if tuple([value.__class__ for value in raw_values]) != self._given:
             return False
-        made = quick.results(batch.values)
-        if made is None:
+        results = quick.results(batch.values)
+        if results is None:
             return False
         if self._is_whole:
-            batch.values = made
+            batch.values = results
             return True
         values = list(batch.values)
-        for column, result in zip(self._columns, made, strict=True):
+        for column, result in zip(self._columns, results, strict=True):
             values[column] = result
         batch.values = tuple(values)
         return True
 
-    def _with_memory(self, batch: Batch, row: int, column: int, one: TagExpression, quality: Quality) -> Made:
+    def _with_memory(
+        self, batch: Batch, row: int, column: int, tag_expression: TagExpression, quality: Quality
+    ) -> Made:
         times = batch.source_time_ns
         source_ns = times[row] if isinstance(times, tuple) else times
         value = batch.values[row]
-        if not isinstance(value, CLASSES[one.given]):
+        if not isinstance(value, CLASSES[tag_expression.given]):
             return None, worst(quality, BAD | INVALID)
         before = self._memory.get(column)
         self._memory[column] = newest = _Memory(value, source_ns, batch.monotonic_ns)
         if before is None:
-            if one.has_memory:
+            if tag_expression.has_memory:
                 return None, worst(quality, BAD | NOT_YET_READ)
             before = newest
         if source_ns is not None and before.source_ns is not None:
@@ -238,36 +260,36 @@ class BlockExpressions:
         else:
             passed_ns = batch.monotonic_ns - before.monotonic_ns
         now_ns = batch.received_ns if source_ns is None else source_ns
-        given = (value, before.value, passed_ns / 1e9, now_ns / 1e9)  # as NAMES
-        return one.judged(tuple([given[pick] for pick in self._picks[column]]), quality)
+        variables = (value, before.value, passed_ns / 1e9, now_ns / 1e9)  # in the order of NAMES
+        return tag_expression.judged(tuple([variables[pick] for pick in self._picks[column]]), quality)
 
 
 class ScaledTarget:
-    """A driver whose commands are converted back first. Values that are read back are converted as usual."""
+    """Wraps a driver to convert command values to device units, and read-back values to tag units."""
 
     def __init__(
         self, target: CommandTarget, writes: Mapping[str, Write], tags: Mapping[str, TagExpression]
     ) -> None:
-        """`writes` and `tags` by `device/tag`."""
+        """Wrap `target`. `writes` and `tags` are keyed by `device/tag`."""
         self._target = target
         self._writes = writes
         self._tags = tags
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
-        """As `CommandTarget.execute`."""
+        """Execute a command with its value in device units, and convert the read-back value."""
         turned = self._turned(command)
         if isinstance(turned, CommandResult):
             return turned
         result = await self._target.execute(turned, on_sent)
         if command.target not in self._writes:
             return result
-        shown = self._tags.get(command.target)
-        if result.value is None or shown is None or shown.has_memory:
+        tag_expression = self._tags.get(command.target)
+        if result.value is None or tag_expression is None or tag_expression.has_memory:
             return msgspec.structs.replace(result, value=None)
-        return msgspec.structs.replace(result, value=shown.result(result.value, 0)[0])
+        return msgspec.structs.replace(result, value=tag_expression.result(result.value, 0)[0])
 
     def value_objection(self, command: Command) -> str:
-        """As `JudgingTarget.value_objection`, in the unit of the command."""
+        """Return why the command's value would be rejected, in the command's unit; empty if it is acceptable."""
         turned = self._turned(command)
         if isinstance(turned, CommandResult):
             return turned.reason
@@ -279,16 +301,16 @@ class ScaledTarget:
         return f"found {command.value!r}, which is {turned.value!r} for the device: {reason}"
 
     def written_value(self, device: str, tag: str, value: Value) -> Value:
-        """As `RoundingTarget.written_value`, in the unit of the command."""
+        """Return the value that the device would store after rounding, in the command's unit."""
         if not implements(self._target, RoundingTarget):
             return None
-        write, shown = self._writes.get(f"{device}/{tag}"), self._tags.get(f"{device}/{tag}")
+        write, tag_expression = self._writes.get(f"{device}/{tag}"), self._tags.get(f"{device}/{tag}")
         if write is None:
             return self._target.written_value(device, tag, value)
         written = self._target.written_value(device, tag, write(value))
-        if written is None or shown is None or shown.has_memory:
+        if written is None or tag_expression is None or tag_expression.has_memory:
             return None
-        result = shown.result(written, 0)[0]
+        result = tag_expression.result(written, 0)[0]
         is_noise = (
             isinstance(result, float)
             and isinstance(value, float)
@@ -297,7 +319,7 @@ class ScaledTarget:
         return value if is_noise else result
 
     async def select(self, command: Command) -> CommandResult:
-        """As `SelectTarget.select`; of a driver that cannot, the checks before it are all there is."""
+        """Select a command before it is executed. If the driver has no select step, accept it."""
         turned = self._turned(command)
         if isinstance(turned, CommandResult):
             return turned
@@ -306,12 +328,12 @@ class ScaledTarget:
         return command.result(Outcome.ACCEPTED)
 
     async def cancel(self, selection: str) -> None:
-        """As `SelectTarget.cancel`."""
+        """Cancel a selection, if the driver supports selection."""
         if isinstance(self._target, SelectTarget):
             await self._target.cancel(selection)
 
     def _turned(self, command: Command) -> Command | CommandResult:
-        """With the value that the device is given; or why there is none."""
+        """Return the command with its value in device units, or a rejection if the conversion fails."""
         write = self._writes.get(command.target)
         if write is None:
             return command
@@ -324,6 +346,13 @@ class ScaledTarget:
 
 def _what(block: BlockExpressions) -> list[tuple[object, ...]]:
     return [
-        (tag, one.expression.source, one.point, one.given, one.below, one.above)
-        for tag, one in block.tags.items()
+        (
+            tag,
+            tag_expression.expression.source,
+            tag_expression.point,
+            tag_expression.given,
+            tag_expression.below,
+            tag_expression.above,
+        )
+        for tag, tag_expression in block.tags.items()
     ]

@@ -1,4 +1,6 @@
-"""Where every batch passes: image, report by exception, sequence, journal and live windows together."""
+"""The hub routes every batch through the image, report by exception, sequencing, the journal and live
+windows.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +39,7 @@ if TYPE_CHECKING:
     from gateway.pipeline.flow.bends import BendReporter
 
 HURRY_NS_MAX: Final = 20_000_000
-_BLOCKED_WAIT_NS: Final = 1_000_000_000  # how soon reports that are due look again whether storage takes them
+_BLOCKED_WAIT_NS: Final = 1_000_000_000  # retry interval for due reports while the journal is blocked
 _NEVER_NS: Final = 1 << 63
 
 
@@ -45,39 +47,39 @@ class Journal(Protocol):
     """The part of the journal that the hub writes to."""
 
     def append(self, batches: Sequence[tuple[Batch, str]], *, lane: Priority) -> Receipt:
-        """Take numbered batches, each with its stream; they are committed with the next group."""
+        """Append numbered batches, each with its stream name. They are committed with the next group."""
         ...
 
     def is_blocked(self) -> bool:
-        """Whether nothing more may be appended for now."""
+        """Return whether the journal currently accepts no more batches."""
         ...
 
     def commit_soon(self) -> None:
-        """Commit what waits without waiting for the interval."""
+        """Commit pending batches without waiting for the commit interval."""
         ...
 
 
 class Subscriber(Window, Protocol):
-    """Who is told of what is reported: an outbox, or a bridge."""
+    """A receiver of reported batches: an outbox or a bridge."""
 
     def offer(self, batch: Batch, stream: str) -> None:
-        """A batch was reported."""
+        """Receive a reported batch."""
         ...
 
 
 class Windows(Protocol):
-    """Tags over time, of sites that have them."""
+    """The calculator of time-window tags, on sites that configure them."""
 
     def after(self, batch: Batch) -> Iterator[Batch]:
-        """Note what was read; what ends with it."""
+        """Process a batch and yield the results of the windows that it completes."""
         ...
 
     def due(self, wall_ns: int, monotonic_ns: int, *, is_sure: bool) -> Iterator[Batch]:
-        """What is to be told now. `is_sure`: the clock on the wall follows a reference."""
+        """Yield the results that are due. `is_sure` means that the wall clock is synchronised."""
         ...
 
     def deadline_ns(self) -> int:
-        """When `due` has something to do."""
+        """Return the time at which `due` must next be called."""
         ...
 
 
@@ -86,8 +88,8 @@ class Stream(msgspec.Struct, frozen=True):
 
     name: str
     policy: ReportPolicy
-    lane: Priority | None  # None: it is told, and neither numbered nor kept
-    columns: Mapping[Layout, tuple[int, ...]]  # what of each layout is in it
+    lane: Priority | None  # None: delivered without a sequence number and not journaled
+    columns: Mapping[Layout, tuple[int, ...]]  # the stream's columns in each layout
 
 
 def _new_reporter(
@@ -95,13 +97,13 @@ def _new_reporter(
 ) -> Reporter | BendReporter:
     if policy.on is not ReportOn.BEND:
         return Reporter(layout, policy=policy, columns=columns)
-    from gateway.pipeline.flow.bends import BendReporter  # for sites that use it
+    from gateway.pipeline.flow.bends import BendReporter  # imported only when used
 
     return BendReporter(layout, policy=policy, columns=columns)
 
 
 class _ReportStream:
-    """One layout of one stream."""
+    """The reporter and subscribers for one layout of one stream."""
 
     __slots__ = ("lane", "looks", "name", "outboxes", "reporter", "scheduled_ns")
 
@@ -112,12 +114,14 @@ class _ReportStream:
         self.lane = stream.lane
         self.reporter = reporter
         self.outboxes = tuple(outboxes)
-        self.looks: list[int] = []  # its times in the heap, the soonest last; never one later than another
-        self.scheduled_ns = _NEVER_NS  # the soonest
+        self.looks: list[int] = []  # this stream's deadlines in the heap, in descending order
+        self.scheduled_ns = _NEVER_NS  # the earliest of those deadlines
 
 
 class _Gathered:
-    """What `put_all` reports, and its receipt: nothing counts as committed before the journal has it."""
+    """Collects the reports of `put_all` and acts as their receipt, uncommitted until the journal commits
+    them.
+    """
 
     __slots__ = ("_callbacks", "_receipt", "reported")
 
@@ -142,12 +146,12 @@ class _Gathered:
 
 
 class Counters:
-    """What passed since start."""
+    """Throughput counters since startup."""
 
     __slots__ = ("batches", "records", "values", "values_reported")
 
     def __init__(self) -> None:
-        self.batches = 0  # put by drivers
+        self.batches = 0  # received from drivers
         self.values = 0
         self.records = 0  # journaled and offered to uplinks
         self.values_reported = 0
@@ -171,11 +175,11 @@ class Hub:
         busy_ns: Callable[[], int] = lambda: 0,
         marks_time: bool = True,
     ) -> None:
-        """`set_alarm(deadline_ns)` asks to call `on_deadline` at that monotonic time.
+        """Initialise the hub.
 
-        `marks_time`: our times are doubted while the clock is not synchronised.
-
-        `busy_ns()`: as for `ReadingPace`.
+        `set_alarm(deadline_ns)` schedules a call of `on_deadline` at that monotonic time. With `marks_time`,
+        gateway timestamps are marked uncertain while the clock is not synchronised. `busy_ns` is passed to
+        `ReadingPace`.
         """
         self._clock = clock
         self._marks_time = marks_time
@@ -190,14 +194,14 @@ class Hub:
         self._windows: Windows | None = None
         self.tallies = ResettableCounters()
         self._overrides: Overrides | None = None
-        self._by_people: Mapping[str, Shown] = {}  # what they say
+        self._by_people: Mapping[str, Shown] = {}  # values that operators have overridden, by device/tag
         self.pace: Final = ReadingPace(clock, busy_ns)
         self._urgent = 0
         self._held_ns = 0
         self._heap: list[tuple[int, int, _ReportStream]] = []
         self._pushes = 0
-        self._receipts: dict[Priority, Receipt] = {}  # the newest of each lane
-        self._gathered: _Gathered | None = None  # during `put_all`
+        self._receipts: dict[Priority, Receipt] = {}  # the latest receipt of each lane
+        self._gathered: _Gathered | None = None  # set only during `put_all`
         self.source_times: Final = SourceTimes(clock)
         self.report_clock: Final = self.source_times.report_clock  # see `gateway.client.device_clock`
         self._timed: Final = self.source_times.timelines
@@ -206,40 +210,50 @@ class Hub:
         self.counters: Final = Counters()
 
     def connect(self, streams: Iterable[tuple[Stream, Sequence[Subscriber]]], image: Image) -> None:
-        """Set what goes where. The sequence goes on, and a report whose policy stays remembers."""
-        known = {(feed.name, feed.lane, layout): feed for layout, old in self._feeds.items() for feed in old}
+        """Set the streams and their subscribers.
+
+        Sequence numbers continue, and unchanged reporters keep their state.
+        """
+        previous = {
+            (feed.name, feed.lane, layout): feed for layout, old in self._feeds.items() for feed in old
+        }
         feeds: dict[Layout, list[_ReportStream]] = {}
         for stream, outboxes in streams:
             for layout, columns in stream.columns.items():
-                before = known.get((stream.name, stream.lane, layout))
+                before = previous.get((stream.name, stream.lane, layout))
                 if before is not None and before.reporter.reports(stream.policy, columns):
                     reporter = before.reporter
                 else:
                     reporter = _new_reporter(layout, stream.policy, columns)
                 feeds.setdefault(layout, []).append(_ReportStream(stream, reporter, outboxes))
-        self._feeds = {layout: tuple(found) for layout, found in feeds.items()}
-        own = [outbox for found in self._feeds.values() for feed in found for outbox in feed.outboxes]
-        self.pace.windows = tuple(dict.fromkeys(own))
+        self._feeds = {layout: tuple(layout_feeds) for layout, layout_feeds in feeds.items()}
+        subscribers = [
+            outbox
+            for layout_feeds in self._feeds.values()
+            for feed in layout_feeds
+            for outbox in feed.outboxes
+        ]
+        self.pace.windows = tuple(dict.fromkeys(subscribers))
         self._heap = []
-        for found in self._feeds.values():
-            for feed in found:
+        for layout_feeds in self._feeds.values():
+            for feed in layout_feeds:
                 if feed.reporter.deadline_ns != _NEVER_NS:
                     self._schedule(feed)
         image.adopt(self.image)
         self.image = image
 
     def calculate(self, blocks: Mapping[Layout, BlockExpressions]) -> None:
-        """Set the expressions of tags. Those that stay remember."""
-        known = self._expressions
+        """Set the tag expressions. Unchanged ones keep their state."""
+        previous = self._expressions
         self._expressions = {
-            layout: known[layout] if layout in known and known[layout].is_like(block) else block
+            layout: previous[layout] if layout in previous and previous[layout].is_like(block) else block
             for layout, block in blocks.items()
         }
 
     def derive(self, plan: VirtualPlan, counts: Iterable[Count] = ()) -> None:
-        """Set the tags that are calculated from others; after `connect`. Those that stay remember.
+        """Set the calculated tags; call after `connect`. Unchanged ones keep their state.
 
-        `counts`: what they said before a restart.
+        `counts` holds the values saved before a restart.
         """
         counts = tuple(counts)
         self.source_times.restore(counts)
@@ -249,34 +263,35 @@ class Hub:
             self._late_calculation = LateCalculation(self._virtual)
             self._virtual.adopt(before, self.image)
             if self._by_people:
-                self.override(self._by_people)  # before anything is made of what it stands for
+                # apply overrides before anything is calculated from those tags
+                self.override(self._by_people)
             if not self.is_blocked():
-                for made in self._virtual.begin(self._clock.wall_ns(), self._clock.monotonic_ns()):
-                    self.put(made)
+                for derived in self._virtual.begin(self._clock.wall_ns(), self._clock.monotonic_ns()):
+                    self.put(derived)
         self._arm()
 
     def watch(self, windows: Windows | None) -> None:
-        """Set the tags over time; after `derive`."""
+        """Set the time-window tags; call after `derive`."""
         self._windows = windows
         self._arm()
 
-    def tally(self, tallies: ResettableCounters) -> None:
-        """Set the counters that clients of servers may clear; after `derive`."""
-        self.tallies = tallies
+    def tally(self, counters: ResettableCounters) -> None:
+        """Set the counters that clients of servers can reset; call after `derive`."""
+        self.tallies = counters
         if not self.is_blocked():
-            for made in self.tallies.begin(self.image, self._clock.wall_ns(), self._clock.monotonic_ns()):
-                self.put(made)
+            for derived in self.tallies.begin(self.image, self._clock.wall_ns(), self._clock.monotonic_ns()):
+                self.put(derived)
 
     def counts(self) -> Iterator[Count]:
-        """Yield what a restart must keep: open outages, and the state of calculated tags but windows."""
+        """Yield the state to save for a restart: open outages, and calculated tags other than time windows."""
         yield from self.source_times.outages()
         if self._virtual is not None:
             yield from self._virtual.counts()
 
     def override(self, values: Mapping[str, Shown]) -> None:
-        """Show these, by device/tag, in the place of what devices say; whatever is not among them is free.
+        """Override device values with `values`, keyed by device/tag, and release all other overrides.
 
-        What changes is an event: it goes out at once, with our time.
+        Each change is reported immediately as an event with the gateway's time.
         """
         self._by_people = values
         overrides = self._overrides or Overrides()
@@ -284,13 +299,13 @@ class Hub:
         self._overrides = overrides if values else None
         if self._virtual is not None:
             self._virtual.force(values)
-        for one in changes:
-            value, quality = one.shown
+        for change in changes:
+            value, quality = change.shown
             event = Batch(
-                layout=one.layout,
+                layout=change.layout,
                 values=(value,),
                 quality=quality,
-                columns=(one.column,),
+                columns=(change.column,),
                 kind=Kind.EVENT,
                 cause=Cause.EVENT,
                 received_ns=self._clock.wall_ns(),
@@ -300,39 +315,42 @@ class Hub:
                 unsynchronised.mark(event)
             self._pass_on(event)
         if self._virtual is not None:
-            for made in self._virtual.follow(self._clock.wall_ns(), self._clock.monotonic_ns()):
-                self.put(made)
+            for derived in self._virtual.follow(self._clock.wall_ns(), self._clock.monotonic_ns()):
+                self.put(derived)
 
     def standing(self, stream: str, layout: Layout, column: int) -> PointReportState | None:
-        """How far one point is in a stream; None where nothing of it was sent there yet."""
-        found = (
+        """Return the reporting state of a point in a stream, or None if it has not been reported there."""
+        states = (
             feed.reporter.standing(column) for feed in self._feeds.get(layout, ()) if feed.name == stream
         )
-        return next((one for one in found if one is not None), None)
+        return next((state for state in states if state is not None), None)
 
     @property
     def position(self) -> tuple[int, int]:
-        """(epoch, seq) given out last."""
+        """The most recently assigned (epoch, seq)."""
         return (self._epoch, self._seq)
 
     def tell_again(self, stream: Stream) -> None:
-        """Everything that a stream has told, as it is now: some of it was lost on its way."""
+        """Resend the current values of a stream, because some of its records were lost."""
         now_ns = self._clock.monotonic_ns()
         for layout, feeds in self._feeds.items():
             for feed in feeds:
                 if (feed.name, feed.lane) != (stream.name, stream.lane):
                     continue
                 read = feed.reporter.again(now_ns)
-                known = (
+                batches = (
                     self.image.snapshot(layout).told_again(feed.reporter.columns) if read is None else (read,)
                 )
-                for batch in known:
+                for batch in batches:
                     self._emit(feed, batch)
                 if feed.reporter.deadline_ns < feed.scheduled_ns:
                     self._schedule(feed)
 
     def spare(self, min_ns: Mapping[str, int]) -> None:
-        """By stream: report each point at most once in so long, but alarms and events; 0: no more."""
+        """Throttle streams to one report per point every `min_ns[stream]`; 0 ends the throttling.
+
+        Alarms and events are exempt.
+        """
         now_ns = self._clock.monotonic_ns()
         for feeds in self._feeds.values():
             for feed in feeds:
@@ -341,7 +359,7 @@ class Hub:
                     self._schedule(feed)
 
     def take_spared(self, streams: Collection[str]) -> int:
-        """Values of these that `spare` kept back for good since this was asked last."""
+        """Return and reset the number of values of these streams that throttling has dropped."""
         count = 0
         for feeds in self._feeds.values():
             for feed in feeds:
@@ -350,10 +368,14 @@ class Hub:
                     feed.reporter.spared = 0
         return count
 
-    # Sink
+    # Implementation of `Sink`
 
-    def put(self, batch: Batch, is_ordered: bool = False) -> Receipt:  # noqa: FBT001, FBT002 - a keyword-only default slows each call
-        """Number, show, journal and send a batch. `is_ordered`: `source_times` has checked it already."""
+    # a keyword-only default slows each call
+    def put(self, batch: Batch, is_ordered: bool = False) -> Receipt:  # noqa: FBT001, FBT002
+        """Number, journal and deliver a batch, and update the image.
+
+        `is_ordered` means that `source_times` has already checked it.
+        """
         if (batch.source_time_ns is not None or batch.layout in self._timed) and not is_ordered:
             parts = self.source_times.take(batch)
             if parts is not None:
@@ -377,7 +399,7 @@ class Hub:
         return joint_receipt([self.put(part, is_ordered=True) for part in parts])
 
     def put_all(self, batches: Iterable[Batch]) -> None:
-        """As `put`, for what came in one turn of the loop: it goes to the journal together."""
+        """Call `put` for the batches of one event loop iteration, and append them to the journal together."""
         gathered = self._gathered = _Gathered()
         try:
             for batch in batches:
@@ -388,23 +410,25 @@ class Hub:
                 gathered.settle(self._append(gathered.reported))
 
     def note(self, batch: Batch) -> Receipt:
-        """What a server notes for its own clients: numbered and kept as any batch, and shown nowhere."""
+        """Number and journal a batch that a server records for its own clients, without updating the image."""
         if self._marks_time and not self._clock.is_synchronised():
             unsynchronised.mark(batch)
         return joint_receipt(self._report(batch))
 
     def _pass_on(self, batch: Batch) -> Receipt:
-        """To whoever shows, keeps or sends it, and to what is calculated from it."""
-        if batch.cause is Cause.HISTORY:  # what is shown and calculated is what is true now
+        """Pass a batch to the image, the streams and the tags that are calculated from it."""
+        if batch.cause is Cause.HISTORY:  # historical values must not change the current state
             self.counters.batches += 1
             self.counters.values += len(batch.values)
             receipts = self._report(batch)
             if batch.is_late:
                 notify_watchers(self.image.snapshot(batch.layout), batch)
                 if self._late_calculation is not None:
-                    receipts += [self.put(made) for made in self._late_calculation.results(batch, self.image)]
-            if self._windows is not None:  # finished spans may be told again
-                receipts.extend([self.put(made) for made in self._windows.after(batch)])
+                    receipts += [
+                        self.put(derived) for derived in self._late_calculation.results(batch, self.image)
+                    ]
+            if self._windows is not None:  # completed windows may be reported again
+                receipts.extend([self.put(derived) for derived in self._windows.after(batch)])
             return joint_receipt(receipts)
         self.image.update(batch)
         counters = self.counters
@@ -412,15 +436,15 @@ class Hub:
         counters.values += len(batch.values)
         receipts = self._report(batch)
         if self._virtual is not None:
-            receipts.extend([self.put(made) for made in self._virtual.after(batch)])
+            receipts.extend([self.put(derived) for derived in self._virtual.after(batch)])
         if self.tallies.blocks:
-            receipts.extend([self.put(made) for made in self.tallies.after(batch)])
+            receipts.extend([self.put(derived) for derived in self.tallies.after(batch)])
         if self._windows is not None:
-            receipts.extend([self.put(made) for made in self._windows.after(batch)])
+            receipts.extend([self.put(derived) for derived in self._windows.after(batch)])
         return receipts[0] if len(receipts) == 1 else joint_receipt(receipts)
 
     def _report(self, batch: Batch) -> list[Receipt]:
-        """To each stream that it is in, as far as it is worth a report there."""
+        """Offer a batch to the reporter of each of its streams, and return the receipts."""
         receipts: list[Receipt] = []
         now_ns = self._clock.monotonic_ns()
         for feed in self._feeds.get(batch.layout, ()):
@@ -429,36 +453,36 @@ class Hub:
                 receipts.append(self._emit(feed, out))
             if feed.reporter.deadline_ns < feed.scheduled_ns:
                 self._schedule(feed)
-        batch.unlike = None  # which reporters need no more, and which would keep old values in memory
+        batch.unlike = None  # no longer needed, and would keep old values in memory
         return receipts
 
     def is_blocked(self) -> bool:
-        """Whether the journal pushes back."""
+        """Return whether the journal applies backpressure."""
         return self._journal.is_blocked()
 
     def commit_soon(self) -> None:
-        """Do not let what was put wait for the commit interval."""
+        """Commit pending batches without waiting for the commit interval."""
         self._journal.commit_soon()
 
     def hold(self) -> None:
-        """Something urgent is under way: reading without a period waits. Goes with `release`."""
+        """Pause continuous polling while urgent work is in progress. Pair each call with `release`."""
         self._urgent += 1
         self._held_ns = self._clock.monotonic_ns()
 
     def release(self) -> None:
-        """It is on its way."""
+        """End a pause that `hold` started."""
         self._urgent -= 1
 
     def is_hurried(self) -> bool:
-        """Whether a `hold` is not released; for a while only, for a slow disk must not stop reading."""
+        """Return whether a `hold` is active. It expires quickly, so that a slow disk cannot stop polling."""
         return self._urgent > 0 and self._clock.monotonic_ns() - self._held_ns < HURRY_NS_MAX
 
     def pause_ns(self) -> int:
-        """As `Sink.pause_ns`."""
+        """Return how long a continuous scan should pause before it repeats."""
         return self.pace.pause_ns()
 
     def pauses_ns(self, scans: int) -> Sequence[int]:
-        """As `Sink.pauses_ns`."""
+        """Return the pause for each of `scans` continuous scans that ended together."""
         return self.pace.pauses_ns(scans)
 
     def on_commit(self, lane: Priority, callback: Callable[[], None]) -> None:
@@ -488,15 +512,15 @@ class Hub:
             unsynchronised.mark(batch)
 
     def on_deadline(self, now_ns: int) -> None:
-        """Heartbeats, held back changes and calculated tags whose time has come."""
+        """Emit the heartbeats, deferred changes and calculated tags that are due."""
         heap = self._heap
         if self._virtual is not None and self._virtual.deadline_ns() <= now_ns and not self.is_blocked():
-            for made in self._virtual.due(self._clock.wall_ns(), now_ns):
-                self.put(made)
+            for derived in self._virtual.due(self._clock.wall_ns(), now_ns):
+                self.put(derived)
         if self._windows is not None and self._windows.deadline_ns() <= now_ns and not self.is_blocked():
             is_sure = not self._marks_time or self._clock.is_synchronised()
-            for made in self._windows.due(self._clock.wall_ns(), now_ns, is_sure=is_sure):
-                self.put(made)
+            for derived in self._windows.due(self._clock.wall_ns(), now_ns, is_sure=is_sure):
+                self.put(derived)
         while heap and heap[0][0] <= now_ns:
             _due_ns, _order, feed = heapq.heappop(heap)
             feed.looks.pop()
@@ -511,7 +535,7 @@ class Hub:
         self._arm(not_before_ns=now_ns + 1)
 
     def _arm(self, *, not_before_ns: int = 0) -> None:
-        """Ask to be called when something is due."""
+        """Schedule `on_deadline` for the earliest deadline."""
         due_ns = self._heap[0][0] if self._heap else None
         for calculated in (self._virtual, self._windows):
             if calculated is not None:
@@ -521,12 +545,12 @@ class Hub:
         self._set_alarm(due_ns)
 
     def _schedule(self, feed: _ReportStream, *, not_before_ns: int = 0) -> None:
-        """Look at it at its deadline, unless a look sooner than that is due anyway."""
-        look_ns = max(feed.reporter.deadline_ns, not_before_ns)
-        if look_ns >= feed.scheduled_ns:
+        """Schedule a check of the stream at its deadline, unless an earlier check is already scheduled."""
+        check_ns = max(feed.reporter.deadline_ns, not_before_ns)
+        if check_ns >= feed.scheduled_ns:
             return
-        feed.scheduled_ns = look_ns
-        feed.looks.append(look_ns)
+        feed.scheduled_ns = check_ns
+        feed.looks.append(check_ns)
         self._pushes += 1
         heapq.heappush(self._heap, (feed.scheduled_ns, self._pushes, feed))
         if self._heap[0][2] is feed:
@@ -536,8 +560,8 @@ class Hub:
         if batch.read_ns is not None:
             return joint_receipt([self._emit(feed, part) for part in split_by_read_time(batch)])
         if feed.lane is None:
-            for taker in feed.outboxes:
-                taker.offer(batch, feed.name)
+            for subscriber in feed.outboxes:
+                subscriber.offer(batch, feed.name)
             return COMMITTED
         self._seq += 1
         batch.epoch = self._epoch
@@ -554,7 +578,9 @@ class Hub:
         return receipt
 
     def _append(self, reported: Sequence[tuple[_ReportStream, Batch]]) -> Receipt:
-        """What was gathered: to the journal, once for each lane, and to those who deliver it."""
+        """Append the collected reports to the journal, with one call per lane, and offer them to the
+        outboxes.
+        """
         lanes: dict[Priority, list[tuple[Batch, str]]] = {}
         for feed, batch in reported:
             assert feed.lane is not None

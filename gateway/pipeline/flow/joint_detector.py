@@ -1,7 +1,7 @@
-"""Tags of one machine together: how far they are from where they usually are to each other (Hotelling's T²).
+"""Multivariate anomaly detection for the tags of one machine, with Hotelling's T².
 
-Two thirds of the time it learns, it notes how the tags vary together. In the last third, of which it learns
-nothing else, it finds how far they normally stray. From then on the middle follows slow changes.
+The first two thirds of the learning period estimate the covariance of the tags. The last third only measures
+how far they normally deviate. After that, the mean follows slow changes.
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ from gateway.core.quality import BAD, NOT_YET_READ
 from gateway.pipeline.flow.detection import Judged, PeakScore, ReadingTime, Setting
 from gateway.pipeline.flow.long_run import SHORT_SHARE, LongRun, clip, share
 
-LOOKS: Final = 10_000  # in the time that it learns
+LOOKS: Final = 10_000  # number of samples in the learning period
 FIT_SHARE: Final = 2 / 3
-RARE: Final = 12.0  # beyond the highest T² of `learn` that normal years bring: each 2 more are e times rarer
-NORMAL_AFTER: Final = 4  # times `learn`: what has been unusual for so long is how it is now
-RIDGE: Final = 0.01  # so that tags which are made of each other can be there together
-CLEAR: Final = 1.5  # a score above this is shown at once
-CONFIRM_SHARE: Final = 100  # lower scores are averaged over this share of `learn`, because noise reaches them
+RARE: Final = 12.0  # margin above the highest learned T²; each additional 2 makes false alarms e times rarer
+NORMAL_AFTER: Final = 4  # an anomaly that lasts this many learning periods becomes the new normal
+RIDGE: Final = 0.01  # regularisation, so that linearly dependent tags can be inputs together
+CLEAR: Final = 1.5  # a score above this is published immediately
+CONFIRM_SHARE: Final = 100  # lower scores can be noise, so they are averaged over `learn` divided by this
 SHORT_REACH: Final = 1e5  # standard deviations to which the short means of an extreme row are clipped
 _EXACT: Final = 1e-9
 _NOT_YET: Final[Judged] = (None, BAD | NOT_YET_READ)
 
 
 class JointDetector(msgspec.Struct):
-    """One for the tags of a machine."""
+    """Detector that scores the tags of one machine together."""
 
     short: list[float] = []
     mean: list[float] = []
@@ -38,19 +38,19 @@ class JointDetector(msgspec.Struct):
     looks: int = 0
     seen_s: float = 0.0
     waited_s: float = 0.0
-    unusual_s: float = 0.0  # for how long without a break
-    scale: list[float] = []  # standard deviation of each
-    factor: list[list[float]] = []  # Cholesky's, of the correlations
+    unusual_s: float = 0.0  # duration of the current anomaly
+    scale: list[float] = []  # standard deviation of each tag
+    factor: list[list[float]] = []  # Cholesky factor of the correlation matrix
     highest: float = 0.0
     total: float = 0.0
     judged: int = 0
     latest: float = 0.0  # score of the current values
     sustained: float = 0.0  # moving mean of the squared score, limited to `CLEAR`
     shown: PeakScore = msgspec.field(default_factory=PeakScore)
-    levels: list[LongRun] = []  # of each tag while it learns, to recognise extreme values
+    levels: list[LongRun] = []  # statistics of each tag during learning, to recognise extreme values
 
     def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
-        """See `Detector`."""
+        """Return the joint anomaly score of the values, and learn from them."""
         learn_s = setting.learn_s
         if len(self.short) != len(values):
             self._forget(values)
@@ -120,14 +120,14 @@ class JointDetector(msgspec.Struct):
         self.mean = [mean + part * (short - mean) for mean, short in zip(self.mean, self.short, strict=True)]
 
     def _fit(self) -> None:
-        """Welford's way, for all pairs."""
+        """Update the means and the scatter matrix with Welford's algorithm."""
         self.looks += 1
-        apart = [short - mean for short, mean in zip(self.short, self.mean, strict=True)]
-        self.mean = [mean + one / self.looks for mean, one in zip(self.mean, apart, strict=True)]
+        deltas = [short - mean for short, mean in zip(self.short, self.mean, strict=True)]
+        self.mean = [mean + delta / self.looks for mean, delta in zip(self.mean, deltas, strict=True)]
         weight = 1 - 1 / self.looks
-        for row, one in zip(self.scatter, apart, strict=True):
-            by = weight * one
-            row[:] = [old + by * other for old, other in zip(row, apart[: len(row)], strict=True)]
+        for row, delta in zip(self.scatter, deltas, strict=True):
+            by = weight * delta
+            row[:] = [old + by * other for old, other in zip(row, deltas[: len(row)], strict=True)]
 
     def _solve(self) -> None:
         count = max(1, self.looks)
@@ -136,18 +136,18 @@ class JointDetector(msgspec.Struct):
             for row, mean in zip(self.scatter, self.mean, strict=True)
         ]
         factor: list[list[float]] = []
-        for place, row in enumerate(self.scatter):
-            made: list[float] = []
-            for column in range(place):
-                related = row[column] / count / self.scale[place] / self.scale[column]
+        for index, row in enumerate(self.scatter):
+            factor_row: list[float] = []
+            for column in range(index):
+                related = row[column] / count / self.scale[index] / self.scale[column]
                 above = factor[column]
-                made.append((related - sum(map(mul, made, above))) / above[column])
-            made.append(math.sqrt(max(RIDGE, 1 + RIDGE - sum(map(mul, made, made)))))
-            factor.append(made)
+                factor_row.append((related - sum(map(mul, factor_row, above))) / above[column])
+            factor_row.append(math.sqrt(max(RIDGE, 1 + RIDGE - sum(map(mul, factor_row, factor_row)))))
+            factor.append(factor_row)
         self.factor, self.scatter = factor, []
 
     def _distance(self) -> float:
-        """T² of the short means."""
+        """Return Hotelling's T² of the short-term means."""
         solved: list[float] = []
         for short, mean, scale, row in zip(self.short, self.mean, self.scale, self.factor, strict=True):
             solved.append(((short - mean) / scale - sum(map(mul, solved, row))) / row[-1])

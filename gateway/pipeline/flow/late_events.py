@@ -46,19 +46,24 @@ class LateCalculation:
         current = _event(late, late.layout, _current(snapshot, late))
         final: dict[Layout, _Results] = {}
         for batch in (late, current):
-            for made in self._virtual.after(batch):
-                pairs = zip(made.values, made.quality_column(), strict=True)
-                final.setdefault(made.layout, {}).update(zip(columns_of(made), pairs, strict=True))
+            for derived in self._virtual.after(batch):
+                pairs = zip(derived.values, derived.quality_column(), strict=True)
+                final.setdefault(derived.layout, {}).update(zip(columns_of(derived), pairs, strict=True))
                 if batch is late:
-                    made.is_late = True
-                    yield made
+                    derived.is_late = True
+                    yield derived
         for layout, results in final.items():
-            shown = _shown(image.snapshot(layout))
-            if changed := {column: result for column, result in results.items() if result != shown(column)}:
+            current_of = _shown(image.snapshot(layout))
+            if changed := {
+                column: result for column, result in results.items() if result != current_of(column)
+            }:
                 yield _event(late, layout, changed)
 
     def _accepts(self, late: Batch, row: int, column: int) -> bool:
-        """An older state is a change to count. An older number would corrupt a sum, a rate or a detector."""
+        """Return whether a late value may be used.
+
+        States can be counted; a number would corrupt a sum, rate or detector.
+        """
         point = late.layout.points[column]
         return (
             point.name not in self._ordered
@@ -68,15 +73,15 @@ class LateCalculation:
 
 
 def _inputs_with_memory(plan: VirtualPlan) -> set[str]:
-    """Return the tags from which, directly or not, a result is calculated that depends on earlier values."""
-    inputs = {point.shown.point.name: [one.tag for one in point.inputs] for point in plan.points}
+    """Return the direct and indirect inputs of calculated tags whose result depends on earlier values."""
+    inputs = {point.shown.point.name: [source.tag for source in point.inputs] for point in plan.points}
     pending = [point.shown.point.name for point in plan.points if point.remembers]
-    found: set[str] = set()
+    tags: set[str] = set()
     while pending:
-        new = set(inputs.get(pending.pop(), ())) - found
-        found |= new
+        new = set(inputs.get(pending.pop(), ())) - tags
+        tags |= new
         pending += new
-    return found
+    return tags
 
 
 def _shown(snapshot: Snapshot) -> Callable[[int], tuple[Value, Quality]]:
@@ -84,8 +89,8 @@ def _shown(snapshot: Snapshot) -> Callable[[int], tuple[Value, Quality]]:
 
 
 def _current(snapshot: Snapshot, late: Batch) -> _Results:
-    shown = _shown(snapshot)
-    return {column: shown(column) for column in columns_of(late)}
+    current_of = _shown(snapshot)
+    return {column: current_of(column) for column in columns_of(late)}
 
 
 def _event(late: Batch, layout: Layout, rows: _Results) -> Batch:

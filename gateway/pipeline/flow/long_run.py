@@ -9,13 +9,13 @@ import msgspec
 
 from gateway.pipeline.translate.expression import middle
 
-SHORT_SHARE: Final = 1000  # the short mean covers this share of `learn`: of a week, ten minutes
+SHORT_SHARE: Final = 1000  # the short mean covers `learn` divided by this: ten minutes for a week
 MAD_TO_DEVIATION: Final = 1.4826  # median absolute deviations in one standard deviation
 EXACT: Final = 1e-9  # relative rounding error
 FIRST_VALUES: Final = 7  # the estimates start from the median of this many values
 EXTREME_DEVIATIONS: Final = 10.0  # a value further from the mean is extreme
 RECURRENCES: Final = 4  # extremes are learned in full after this many excursions within `learn`
-EXCURSION_SHARE: Final = 200  # a lasting excursion counts again after this share of `learn`
+EXCURSION_SHARE: Final = 200  # a lasting excursion counts again after `learn` divided by this
 
 
 def share(seconds: float, of_s: float) -> float:
@@ -25,8 +25,8 @@ def share(seconds: float, of_s: float) -> float:
 
 def moved(mean: float, variance: float, value: float, part: float) -> tuple[float, float]:
     """Return a moving mean and variance after a value that has the weight `part`."""
-    apart = value - mean
-    return mean + part * apart, (1 - part) * (variance + part * apart * apart)
+    delta = value - mean
+    return mean + part * delta, (1 - part) * (variance + part * delta * delta)
 
 
 def clip(value: float, centre: float, reach: float) -> float:
@@ -106,7 +106,7 @@ class LongRun(msgspec.Struct):
         self.seen_s += seconds
         self.first = [*self.first[1 - FIRST_VALUES :], value]
         self.mean = middle(*self.first)
-        self.variance = (MAD_TO_DEVIATION * middle(*[abs(one - self.mean) for one in self.first])) ** 2
+        self.variance = (MAD_TO_DEVIATION * middle(*[abs(sample - self.mean) for sample in self.first])) ** 2
         if len(self.first) == FIRST_VALUES and self.seen_s:
             self.first = []
         return self.mean

@@ -1,4 +1,4 @@
-"""What one uplink still has to send: a window in memory in front of the journal."""
+"""The records that one uplink has yet to send: an in-memory window backed by the journal."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ Position: TypeAlias = tuple[int, int]
 WINDOW_VALUES_MAX: Final = (
     50_000  # values held in memory while the uplink keeps up; beyond it the journal serves
 )
-READ_BYTES_MAX: Final = 512 * 1024  # of journal read ahead at a time
-HOLES_MAX: Final = 256  # ranges still to be read from the journal; more are joined: duplicates, never loss
+READ_BYTES_MAX: Final = 512 * 1024  # journal read-ahead size
+HOLES_MAX: Final = 256  # limit of unsent journal ranges; more are merged, which may duplicate but never loses
 _CREDIT_MAX: Final = 64.0
 
 
@@ -47,17 +47,20 @@ HOLES: Final = Bound(
 
 
 class Replay(msgspec.Struct, frozen=True):
-    """How a backlog is sent. `share`: its part of the sending slots while there is live traffic, 0 to 1."""
+    """Settings for replaying a backlog.
+
+    `share` (0 to 1) is its fraction of the send slots during live traffic.
+    """
 
     live_first: bool = False
     share: float = 0.5
 
 
 class Cursor(Protocol):
-    """What was acknowledged so far, on disk."""
+    """The persistent record of which positions have been acknowledged."""
 
     def acknowledge(self, after: Position, upto: Position) -> None:
-        """All of ours in (after, upto] has arrived."""
+        """Mark this outbox's records in (after, upto] as delivered."""
         ...
 
 
@@ -67,12 +70,12 @@ class Background(Protocol):
     def submit(
         self, work: Callable[[], Any], *, done: Callable[[Any], None], failed: Callable[[BaseException], None]
     ) -> None:
-        """Carry out `work`, then call exactly one of the callbacks on the loop."""
+        """Run `work` in the thread, then call exactly one of the callbacks on the event loop."""
         ...
 
 
 class Entry(msgspec.Struct, eq=False, gc=False):
-    """One record on its way. The uplink counts down `waiting` as its messages are acknowledged."""
+    """A record in flight. The uplink decrements `waiting` as the record's messages are acknowledged."""
 
     outbox: Outbox
     after: Position
@@ -84,12 +87,12 @@ class Entry(msgspec.Struct, eq=False, gc=False):
     waiting: int = 0
 
     def acknowledge(self) -> None:
-        """The far end has it, or it was set aside for good."""
+        """Mark the record as done: the peer has received it, or it was dead-lettered."""
         self.outbox.acknowledge(self)
 
 
 class _Hole:
-    """(after, upto] was not sent live: it is read from the journal."""
+    """A range (after, upto] that was not sent live and must be read from the journal."""
 
     __slots__ = ("after", "reader", "upto")
 
@@ -100,10 +103,10 @@ class _Hole:
 
 
 class Outbox:
-    """Records of one lane and some streams, for one uplink, in the order it shall send them.
+    """The ordered records of one lane and some streams, for one uplink.
 
-    In order: what is in the journal goes first and live values wait behind it. With `live_first` they
-    overtake it. Nothing here is the only copy: what falls out of the window is read from the journal.
+    By default the backlog in the journal is sent before live values; with `live_first`, live values overtake
+    it. The outbox never has the only copy: records that leave the window are read from the journal.
     """
 
     def __init__(
@@ -121,11 +124,11 @@ class Outbox:
         fail: Callable[[BaseException], None],
         dropped: Callable[[], int] = lambda: 0,
     ) -> None:
-        """`holes`: what the cursor misses up to `end`, the last position of the journal at start.
+        """Initialise the outbox.
 
-        `dropped()`: records that gave way in the journal because the buffer was full, ever.
-
-        `on_commit(callback)` calls back once all that was offered so far is on disk.
+        `holes` are the unacknowledged ranges up to `end`, the journal's last position at startup. `dropped()`
+        returns the total number of records that the journal evicted because the buffer was full.
+        `on_commit(callback)` calls back once all records offered so far are on disk.
         """
         self._cursor = cursor
         self._open_reader = open_reader
@@ -138,7 +141,7 @@ class Outbox:
         self._dropped = dropped
         self._seen_dropped = dropped()
         self._told_lost = 0
-        self._held_dropped = 0  # of those in flight, which are the oldest: they may yet arrive
+        self._held_dropped = 0  # evicted records that were in flight (the oldest) and may still arrive
         self._lost = 0
         self._holes: deque[_Hole] = deque()
         for after, upto in holes:
@@ -148,7 +151,7 @@ class Outbox:
                 self._holes[-1].upto = upto
         self._tail: deque[tuple[Position, Position, Batch, str]] = deque()
         self._tail_values = 0
-        self._last = end  # position of our newest record
+        self._last = end  # position of the newest record offered
         self._chunk: deque[StoredRecord] = deque()
         self._busy_reader: Reader | None = None
         self._awaits_commit = False
@@ -157,26 +160,26 @@ class Outbox:
         self.in_flight = 0
         self.offered = 0
         self.sent = 0
-        self.sent_bytes = 0  # of its messages, as the uplink counts them
+        self.sent_bytes = 0  # size of the sent messages, as counted by the uplink
         self.replayed = 0
         self.spilled = 0  # records that left the window because it was full
-        self.joined = 0  # holes joined because there were too many
-        self.traffic = ("", 1.0)  # the class of its rule, and what share of the bytes that has
-        self.thinning: Thinning | None = None  # of what is read from the journal
-        self.left_out = 0  # records that it did not keep
+        self.joined = 0  # holes merged because there were too many
+        self.traffic = ("", 1.0)  # the rule's traffic class and its bandwidth weight
+        self.thinning: Thinning | None = None  # downsampling of records that are replayed from the journal
+        self.left_out = 0  # records that downsampling dropped
         self.left_out_values = 0
-        self.is_compressing = False  # the same, and its messages shall be small
-        self.is_paused = False  # the line is slow, and its rule waits for a better one
-        self.unkept = 0  # records (or ranges of them) that no disk kept and that could not be sent live
+        self.is_compressing = False  # on a slow link: downsample the backlog and keep messages small
+        self.is_paused = False  # the rule waits until the network link is no longer slow
+        self.unkept = 0  # records or ranges that were neither stored on disk nor sent live
         self._is_kept = True
         self._ahead: tuple[Outbox, ...] = ()
         self.is_followed = False
-        self.stored: StoredBacklog | None = None  # what earlier runs left, if anything
+        self.stored: StoredBacklog | None = None  # backlog left by earlier runs, if any
 
-    # From the hub
+    # Called by the hub
 
     def offer(self, batch: Batch, stream: str) -> None:
-        """A new record, numbered and on its way to the disk."""
+        """Queue a new record, which is already numbered and being written to the journal."""
         after = self._last
         position = (batch.epoch, batch.seq)
         self._last = position
@@ -192,35 +195,37 @@ class Outbox:
         self._wake()
 
     def set_replay(self, replay: Replay) -> None:
-        """Send a backlog this way from now on."""
+        """Change the settings for replaying a backlog."""
         self._replay = replay
 
     def follow(self, others: Sequence[Outbox]) -> None:
-        """Send nothing before these have delivered all: ours are newer values of the same points."""
+        """Send nothing until `others` have delivered everything, since they have older values of the same
+        points.
+        """
         self._ahead = tuple(others)
         for other in others:
             other.is_followed = True
 
     @property
     def is_done(self) -> bool:
-        """Whether everything offered so far has arrived."""
+        """Whether every record offered so far has been delivered."""
         return not (self._holes or self._tail or self.in_flight)
 
-    # From the uplink
+    # Called by the uplink
 
     def online(self) -> None:
-        """The far end takes records again."""
+        """Resume sending, because the peer accepts records again."""
         self.is_online = True
         self._wake()
 
     def offline(self) -> None:
-        """The far end is gone: free the window, the journal has it all."""
+        """Free the window after the peer has disconnected. The journal still has all records."""
         self.is_online = False
         while self._tail:
             self._spill_oldest()
 
     def take(self) -> Entry | None:
-        """The next record to send; None when there is none now (`wake` is called when there is)."""
+        """Return the next record to send, or None; `wake` is called when one becomes available."""
         if self.is_paused:
             return None
         if self._ahead:
@@ -237,12 +242,12 @@ class Outbox:
         return None
 
     def hold(self, entry: Entry) -> None:
-        """`entry` has arrived, and may yet have to be sent again: it is not in flight, nor acknowledged."""
+        """Mark `entry` as delivered but possibly needing a resend: neither in flight nor acknowledged."""
         self.in_flight -= 1
         entry.is_held = True
 
     def acknowledge(self, entry: Entry) -> None:
-        """`entry` has arrived."""
+        """Mark `entry` as delivered and advance the cursor."""
         if self._dropped() != self._seen_dropped or self._held_dropped:
             self._count_lost()
             self._held_dropped = max(0, self._held_dropped - 1)
@@ -252,7 +257,7 @@ class Outbox:
             self._wake()
 
     def send_again(self, entry: Entry) -> None:
-        """`entry` did not go out after all: read it from the journal once more."""
+        """Requeue an entry that was not delivered, so that it is read from the journal again."""
         self.in_flight -= not entry.is_held
         if self.stored is not None and entry.position <= self.stored.end:
             self.stored.records += 1
@@ -261,37 +266,39 @@ class Outbox:
         self._wake()
 
     def pause(self, *, is_paused: bool) -> None:
-        """Hand out nothing for now; what comes meanwhile is kept as if the far end were gone."""
+        """Pause or resume sending. Records that arrive during a pause are kept for later."""
         if self.is_paused is not is_paused:
             self.is_paused = is_paused
             self._wake()
 
     @property
     def is_behind(self) -> bool:
-        """Whether something is still to be read from the journal."""
+        """Whether records remain to be read from the journal."""
         return bool(self._holes)
 
     @property
     def lost(self) -> int:
-        """Records that gave way in the journal, and not in flight, since this outbox is there."""
+        """Number of records that the journal has evicted since this outbox was created, except those in
+        flight.
+        """
         self._count_lost()
         return self._lost
 
     def has_new_gap(self) -> bool:
-        """Whether records were lost since this was asked last."""
+        """Return whether records have been lost since the previous call."""
         before, self._told_lost = self._told_lost, self.lost + self.unkept + self.left_out
         return self._told_lost > before
 
     def _count_lost(self) -> None:
         dropped = self._dropped()
-        held = min(dropped - self._seen_dropped, self.in_flight - self._held_dropped)
-        self._held_dropped += held
-        self._lost += dropped - self._seen_dropped - held
+        still_in_flight = min(dropped - self._seen_dropped, self.in_flight - self._held_dropped)
+        self._held_dropped += still_in_flight
+        self._lost += dropped - self._seen_dropped - still_in_flight
         self._seen_dropped = dropped
 
     @property
     def backlog(self) -> int:
-        """Records not acknowledged, about: numbers of other streams in between may be counted too."""
+        """Approximate number of unacknowledged records. It may include sequence numbers of other streams."""
         stored = self.stored if self.is_behind_earlier_run else None
         end = (0, 0) if stored is None else stored.end
         records = 0 if stored is None else max(1, stored.records - (self._dropped() - stored.dropped))
@@ -303,32 +310,34 @@ class Outbox:
 
     @property
     def is_behind_earlier_run(self) -> bool:
-        """Whether some of `stored` is still to be read."""
+        """Whether some of the backlog from earlier runs remains to be read."""
         return self.stored is not None and bool(self._holes) and self._holes[0].after < self.stored.end
 
     @property
     def lag(self) -> int:
-        """Records waiting in memory for an uplink that is there and keeps up; 0 where the journal serves."""
+        """Number of records queued in memory for a connected uplink; 0 while paused or reading from the
+        journal.
+        """
         return 0 if self._holes or self.is_paused or not self.is_online else len(self._tail)
 
     @property
     def is_replaying(self) -> bool:
-        """Whether the far end is there and gets records from the disk."""
+        """Whether the peer is connected and receives records from the journal."""
         return self.is_online and bool(self._holes)
 
     @property
     def window(self) -> int:
-        """Records waiting in memory."""
+        """Number of records queued in memory."""
         return len(self._tail)
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the usage and limits of the window and of the list of holes."""
         return (
             WINDOW.at(self._tail_values, WINDOW_VALUES_MAX, self.spilled),
             HOLES.at(len(self._holes), HOLES_MAX, self.joined),
         )
 
-    # Live
+    # Live records
 
     def _take_live(self) -> Entry:
         after, position, batch, stream = self._tail.popleft()
@@ -357,27 +366,29 @@ class Outbox:
             holes.append(_Hole(after, upto))
 
     def _put_back(self, after: Position, upto: Position) -> None:
-        """In its place among the holes, joined with those it touches, so that records keep their order."""
+        """Insert a range into the sorted holes and merge it with adjacent ones, so that records keep their
+        order.
+        """
         holes = self._holes
         is_full = len(holes) >= HOLES_MAX
         self.joined += is_full
-        place = next((n for n, hole in enumerate(holes) if hole.after >= after), len(holes))
-        if place and (is_full or holes[place - 1].upto >= after):
-            place -= 1
-            holes[place].upto = max(upto, holes[place].upto)
+        index = next((n for n, hole in enumerate(holes) if hole.after >= after), len(holes))
+        if index and (is_full or holes[index - 1].upto >= after):
+            index -= 1
+            holes[index].upto = max(upto, holes[index].upto)
         elif is_full:
             holes[0].after = after
         else:
-            holes.insert(place, _Hole(after, upto))
-        while place + 1 < len(holes) and holes[place + 1].after <= holes[place].upto:
-            holes[place].upto = max(holes[place].upto, holes[place + 1].upto)
-            self._let_go(holes[place + 1])
-            del holes[place + 1]
+            holes.insert(index, _Hole(after, upto))
+        while index + 1 < len(holes) and holes[index + 1].after <= holes[index].upto:
+            holes[index].upto = max(holes[index].upto, holes[index + 1].upto)
+            self._let_go(holes[index + 1])
+            del holes[index + 1]
 
-    # Stored
+    # Records from the journal
 
     def _take_stored(self) -> Entry | None:
-        """The next record that goes: `thinning` may leave some out."""
+        """Return the next journal record to send, skipping those that `thinning` drops."""
         while self._holes:
             entry = self._next_stored()
             if entry is None or self.thinning is None or self.thinning.keeps(entry.batch):
@@ -418,7 +429,7 @@ class Outbox:
         )
 
     def disk_failed(self) -> None:
-        """The journal writes no more and the gateway goes on without: nothing waits for a commit any more."""
+        """Stop waiting for commits, because the journal has failed and the gateway continues without it."""
         self._is_kept = False
         self._awaits_commit = False
         self._wake()
@@ -428,18 +439,19 @@ class Outbox:
         self._wake()
 
     def _leave_first_hole(self) -> None:
-        """What was read ahead of it is read again when its turn comes back."""
+        """Discard the read-ahead of the first hole. It is read again when that hole is next."""
         self._chunk.clear()
         if self._holes:
             self._let_go(self._holes[0])
 
     def _let_go(self, hole: _Hole) -> None:
         reader, hole.reader = hole.reader, None
-        if reader is not None and reader is not self._busy_reader:  # which is closed when its read is over
+        # a busy reader is closed when its read completes
+        if reader is not None and reader is not self._busy_reader:
             reader.close()
 
     def _close(self, hole: _Hole) -> None:
-        """All of it was handed out; what the journal no longer has of it counts as passed."""
+        """Remove a finished hole, and acknowledge the part of it that the journal no longer has."""
         if hole.after < hole.upto:
             self._cursor.acknowledge(hole.after, hole.upto)
         if hole.reader is not None:
@@ -458,7 +470,7 @@ class Outbox:
             self._busy_reader = None
             if not self._holes or self._holes[0] is not hole or hole.reader is not reader:
                 reader.close()
-                self._wake()  # another one came first meanwhile
+                self._wake()  # another hole moved to the front during the read
                 return
             self._chunk.extend(records)
             if not records and (
@@ -479,7 +491,7 @@ class Outbox:
             if self._is_kept or not isinstance(error, StorageError):
                 self._fail(error)
                 return
-            self.unkept += 1  # the disk failed before, and it was agreed to go on without
+            self.unkept += 1  # the disk has already failed, and the gateway continues without it
             if self._holes and self._holes[0] is hole:
                 self._close(hole)
             self._wake()

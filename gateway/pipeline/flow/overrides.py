@@ -1,4 +1,4 @@
-"""Values that people set in the place of what devices say, for everything behind the drivers."""
+"""Operator overrides, which replace device values for everything downstream of the drivers."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ OUT_OF_SERVICE: Final[Shown] = (None, BAD | BLOCKED)
 
 
 def substituted(value: Value) -> Shown:
-    """A value of people: usable, and everybody sees that it is theirs."""
+    """Return an operator's value with the quality that marks it as usable but substituted."""
     return value, UNCERTAIN | SUBSTITUTED
 
 
 class Change(msgspec.Struct, frozen=True):
-    """One point that shows something else from now on."""
+    """A change of a point's visible value, caused by setting or releasing an override."""
 
     layout: Layout
     column: int
@@ -31,51 +31,55 @@ class Change(msgspec.Struct, frozen=True):
 
 
 class Overrides:
-    """What is set of each layout, and beside it what its device said last."""
+    """The active overrides of each layout, and the last device values that they hide."""
 
     def __init__(self) -> None:
         self._set: dict[Layout, dict[int, Shown]] = {}
         self._true: dict[tuple[Layout, int], Shown] = {}
 
-    def set(self, wanted: Mapping[str, Shown], image: Image) -> list[Change]:
-        """From now on these, by device/tag, and no others; what changes with that."""
+    def set(self, requested: Mapping[str, Shown], image: Image) -> list[Change]:
+        """Replace all overrides with the given ones, keyed by device/tag, and return the resulting changes."""
         before, self._set = self._set, {}
         true, self._true = self._true, {}
         changes: list[Change] = []
-        for name, shown in wanted.items():
+        for name, override in requested.items():
             device, _, tag = name.partition("/")
-            place, reading = image.place(device, tag), image.find(device, tag)
-            if place is None or reading is None:
-                continue  # the configuration has no such tag now
-            layout, column = place
-            self._set.setdefault(layout, {})[column] = shown
+            location, reading = image.place(device, tag), image.find(device, tag)
+            if location is None or reading is None:
+                continue  # the tag is not in the current configuration
+            layout, column = location
+            self._set.setdefault(layout, {})[column] = override
             now = (reading.value, reading.quality)
-            self._true[place] = true.get(place, now)
-            if now != shown:
-                changes.append(Change(layout, column, shown))
+            self._true[location] = true.get(location, now)
+            if now != override:
+                changes.append(Change(layout, column, override))
         for layout, columns in before.items():
             free = columns.keys() - self._set.get(layout, {}).keys()
             changes += [Change(layout, column, true[layout, column]) for column in sorted(free)]
-        return [one for one in changes if image.has(one.layout)]
+        return [change for change in changes if image.has(change.layout)]
 
     def apply(self, batch: Batch) -> Batch | None:
-        """The batch as it is to be seen; None where nothing of it is."""
-        own = self._set.get(batch.layout)
-        if own is None:
+        """Return the batch with the overrides applied, or None if all of its events are overridden."""
+        overrides = self._set.get(batch.layout)
+        if overrides is None:
             return batch
         columns = range(len(batch.values)) if batch.columns is None else batch.columns
-        rows = [row for row, column in enumerate(columns) if column in own]
+        rows = [row for row, column in enumerate(columns) if column in overrides]
         if not rows:
             return batch
         quality = batch.quality_column()
         for row in rows if batch.cause is not Cause.HISTORY else ():
             self._true[batch.layout, columns[row]] = batch.values[row], quality[row]
         if batch.kind is Kind.EVENT:
-            kept = sorted(set(range(len(columns))).difference(rows))
-            return part_of(batch, columns=tuple([columns[row] for row in kept]), rows=kept) if kept else None
+            remaining = sorted(set(range(len(columns))).difference(rows))
+            return (
+                part_of(batch, columns=tuple([columns[row] for row in remaining]), rows=remaining)
+                if remaining
+                else None
+            )
         values, qualities = list(batch.values), list(quality)
         for row in rows:
-            values[row], qualities[row] = own[columns[row]]
+            values[row], qualities[row] = overrides[columns[row]]
         batch.values, batch.quality, batch.unlike = tuple(values), tuple(qualities), None
         batch.source_time_ns = _without(batch.source_time_ns, rows, len(values))
         batch.native = _without(batch.native, rows, len(values))
@@ -83,10 +87,10 @@ class Overrides:
 
 
 def _without(column: Any, rows: list[int], count: int) -> Any:
-    """A column in which these rows have nothing: time and bits of the device belong to its own value."""
+    """Return the column with None in `rows`: device timestamps and flags do not apply to an override."""
     if column is None:
         return None
-    found = list(column) if isinstance(column, tuple) else [column] * count
+    items = list(column) if isinstance(column, tuple) else [column] * count
     for row in rows:
-        found[row] = None
-    return tuple(found)
+        items[row] = None
+    return tuple(items)

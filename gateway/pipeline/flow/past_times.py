@@ -21,8 +21,10 @@ def doubt_impossible_times(batch: Batch, is_wrong: Callable[[int, int], bool]) -
     times, doubts = expanded(batch.source_time_ns, count), expanded(batch.time_quality, count)
     batch.time_quality = packed(
         [
-            q.worst(doubt, DOUBT) if at is not None and (at > limit_ns or is_wrong(column, at)) else doubt
-            for column, at, doubt in zip(columns_of(batch), times, doubts, strict=True)
+            q.worst(time_quality, DOUBT)
+            if at is not None and (at > limit_ns or is_wrong(column, at))
+            else time_quality
+            for column, at, time_quality in zip(columns_of(batch), times, doubts, strict=True)
         ]
     )
 
@@ -36,7 +38,7 @@ class PastTimes:
     def __init__(self, clock: Clock) -> None:
         self._clock: Final = clock
         self._base_ns: int | None = None  # device time minus monotonic time: the wall clock may be set
-        self._lost_ns: Final[dict[str, int]] = {}  # by tag: when its last outage was noticed
+        self._lost_ns: Final[dict[str, int]] = {}  # by tag: when its last outage was detected
 
     def report(self, device_ns: int) -> None:
         """Record what the device's clock reads now."""

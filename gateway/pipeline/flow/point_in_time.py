@@ -1,4 +1,4 @@
-"""The values of one moment, for servers whose answer takes longer than that."""
+"""A consistent view of values, for servers that take a while to send a response."""
 
 from __future__ import annotations
 
@@ -19,15 +19,18 @@ class PointInTimeView:
     """The values of some layouts at one moment, whatever changes afterwards."""
 
     def __init__(
-        self, look: Look, layouts: Iterable[Layout], *, now_ns: int, stale_ns: Mapping[Layout, int]
+        self, get_snapshot: Look, layouts: Iterable[Layout], *, now_ns: int, stale_ns: Mapping[Layout, int]
     ) -> None:
-        """`stale_ns`: how old what was read of a layout may be; 0 or absent: any age. `now_ns`: monotonic."""
-        self._views: Final = {layout: look(layout).view() for layout in layouts}
+        """Capture the current values.
+
+        `stale_ns` is the maximum age for each layout; 0 or absent means no limit. `now_ns` is monotonic time.
+        """
+        self._views: Final = {layout: get_snapshot(layout).view() for layout in layouts}
         self._now_ns: Final = now_ns
         self._stale_ns: Final = stale_ns
 
     def of(self, layout: Layout, column: int) -> tuple[Value, Quality, int | None]:
-        """Value, quality and native flags of a point."""
+        """Return the value, quality and native flags of a point."""
         view = self._views[layout]
         quality = view.quality[column] if isinstance(view.quality, tuple) else view.quality
         native = view.native[column] if isinstance(view.native, tuple) else view.native
@@ -37,7 +40,7 @@ class PointInTimeView:
         return view.values[column], quality, native
 
     def whole(self, layout: Layout) -> Batch:
-        """All values of a layout as one batch; what `of` says of each."""
+        """Return all values of a layout as one batch, with the same qualities that `of` returns."""
         view = self._views[layout]
         quality, limit_ns = view.quality, self._stale_ns.get(layout, 0)
         if limit_ns:
@@ -50,8 +53,8 @@ class PointInTimeView:
                 ages = read_ns if isinstance(read_ns, tuple) else (read_ns,) * len(view.values)
                 quality = tuple(
                     [
-                        one if at_ns >= oldest_ns else q.worst(one, _OLD)
-                        for one, at_ns in zip(column, ages, strict=True)
+                        point_quality if at_ns >= oldest_ns else q.worst(point_quality, _OLD)
+                        for point_quality, at_ns in zip(column, ages, strict=True)
                     ]
                 )
         values = tuple(view.values)

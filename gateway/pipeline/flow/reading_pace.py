@@ -1,4 +1,4 @@
-"""How long scans without a period pause, so that reading settles at what the whole gateway can carry."""
+"""Throttles continuous scans to the rate that the whole gateway can sustain."""
 
 from __future__ import annotations
 
@@ -7,62 +7,67 @@ from typing import Final, Protocol
 
 from gateway.core.clock import Clock
 
-PAUSE_ABOVE: Final = 32  # records in a live window
-PAUSE_NS_EACH: Final = 50_000  # about what a record costs on its whole way
+PAUSE_ABOVE: Final = 32  # scans pause when a live window has more records than this
+PAUSE_NS_EACH: Final = 50_000  # approximate end-to-end processing time of one record
 PAUSE_NS_MAX: Final = 50_000_000
-LOOK_NS: Final = 1_000_000  # many scans end in one turn of the loop: they get one answer
+LOOK_NS: Final = 1_000_000  # the pause is cached this long, since many scans end in one loop iteration
 BUSY_WINDOW_NS: Final = 20_000_000
-BUSY_SHARE_MAX: Final = 0.75  # of the loop's time that such reading may take where commands are expected
-BUSY_SHARE_BEHIND: Final = 0.95  # the same while an uplink is behind
-APART: Final = 1.0625  # by how much scans move apart in each window that is too busy …
-APART_REPLAYING: Final = 1.25  # … while values come back from the disk, which costs twice …
-CLOSER: Final = 0.94  # … and together again in every other one
-SPACING_NS_MIN: Final = 10_000  # between two scans; less is none
-SPACED_NS_MAX: Final = 250_000_000  # how long one scan waits for its turn
+BUSY_SHARE_MAX: Final = 0.75  # maximum event loop load while commands are expected
+BUSY_SHARE_BEHIND: Final = 0.95  # maximum event loop load while an uplink is lagging
+APART: Final = 1.0625  # factor by which the scan spacing grows in each overloaded window
+APART_REPLAYING: Final = 1.25  # growth factor during a replay from disk, which doubles the cost
+CLOSER: Final = 0.94  # factor by which the spacing shrinks in each window without overload
+SPACING_NS_MIN: Final = 10_000  # a smaller spacing between scans is treated as none
+SPACED_NS_MAX: Final = 250_000_000  # longest time that a scan waits for its slot
 
 
 class Window(Protocol):
-    """Of an outbox."""
+    """The state of an outbox that is needed to throttle scans."""
 
     @property
     def lag(self) -> int:
-        """Records waiting in memory for an uplink that is there and keeps up."""
+        """Number of records queued in memory for a connected uplink that is not replaying."""
         ...
 
     @property
     def is_replaying(self) -> bool:
-        """Whether an uplink that is there gets records from the disk."""
+        """Whether a connected uplink is receiving records from the journal."""
         ...
 
 
 class ReadingPace:
-    """Of the whole gateway. An uplink that only waits for its broker or its line slows nothing for long:
-    what it does not take is on disk. Where the processor is what limits, reading gives way: else values would
-    be written, read back and delivered late, at twice the cost.
+    """The gateway-wide throttle for continuous scans.
+
+    An uplink that only waits for its broker or network does not slow scans for long, because its records go
+    to disk. If the CPU is the bottleneck, scans slow down; otherwise values would be written, read back and
+    delivered late, at twice the cost.
     """
 
     def __init__(self, clock: Clock, busy_ns: Callable[[], int]) -> None:
-        """`busy_ns()`: how long the loop's thread has worked or waited for a processor so far."""
+        """Initialise the throttle.
+
+        `busy_ns()` returns the total time that the loop's thread has run or waited for a CPU.
+        """
         self.windows: Sequence[Window] = ()
-        self.leaves_room = False  # whether commands are to be expected, which want short turns of the loop
+        self.leaves_room = False  # whether commands are expected, which need short event loop iterations
         self._clock: Final = clock
         self._busy_ns: Final = busy_ns
         self._next_look_ns = 0
         self._pause_ns = 0
-        self._window_ns = 0  # when the share of the loop's time was looked at last
+        self._window_ns = 0  # when the event loop load was last measured
         self._used_ns = 0
-        self._ended = 0  # scans since then
-        self._spacing_ns = 0  # between two scans of any device; 0: none
-        self._turn_ns = 0  # when the next one has its turn
+        self._ended = 0  # scans that have ended since that measurement
+        self._spacing_ns = 0  # interval between two scans of any devices; 0 for none
+        self._turn_ns = 0  # start time of the next free scan slot
 
     def pause_ns(self) -> int:
-        """Before the next scan of one that just ended."""
+        """Return the pause before a scan that has just ended is repeated."""
         return self.pauses_ns(1)[0]
 
     def pauses_ns(self, scans: int) -> Sequence[int]:
-        """Before the next scan of each of so many that just ended together.
+        """Return the pause for each of `scans` scans that have just ended together.
 
-        They begin together, too, unless commands are expected: these would wait for all of them.
+        They also restart together, unless commands are expected, which would have to wait for all of them.
         """
         now_ns = self._clock.monotonic_ns()
         self._ended += scans
@@ -83,7 +88,10 @@ class ReadingPace:
         return [max(self._pause_ns, wait_ns) for wait_ns in turns_ns]
 
     def _look_busy(self, now_ns: int, *, is_behind: bool) -> None:
-        """Scans begin so far apart as they ended in a window that was too busy, and a little more."""
+        """Measure the event loop load.
+
+        On overload, space scans a little wider than observed; otherwise move them closer.
+        """
         used_ns, passed_ns = self._busy_ns(), now_ns - self._window_ns
         share = (used_ns - self._used_ns) / passed_ns
         apart_ns = passed_ns // self._ended

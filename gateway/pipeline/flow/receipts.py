@@ -9,7 +9,7 @@ from gateway.core.ports import Receipt
 
 
 class _NothingToStore:
-    """The receipt of a batch of which nothing was worth a report."""
+    """The receipt of a batch that produced no report. It is always committed."""
 
     def is_committed(self) -> bool:
         return True
@@ -19,7 +19,7 @@ class _NothingToStore:
 
 
 class _All:
-    """Committed when each of several receipts is."""
+    """A receipt that is committed when all of several receipts are."""
 
     def __init__(self, receipts: list[Receipt]) -> None:
         self._receipts = receipts

@@ -1,6 +1,7 @@
-"""Several sensors of one thing: the middle of their values, or what most of them say.
+"""Combines redundant sensors by median or majority vote.
 
-One that fails costs the certainty, not the value. This is for information, and no safety function.
+A failed sensor makes the result uncertain, but does not remove it. This is informational and not a safety
+function.
 """
 
 from __future__ import annotations
@@ -20,42 +21,47 @@ _WAYS: Final[dict[str, Way]] = {"median": "median", "vote": "vote"}
 
 
 class RedundancyRule(msgspec.Struct, frozen=True):
-    """How several sensors become one value."""
+    """The rule that combines redundant sensors into one value."""
 
     way: Way
-    tolerance: float | None = None  # by how much they may differ
+    tolerance: float | None = None  # largest allowed difference between the sensors
 
     def result(self, values: Sequence[Value], qualities: Sequence[Quality]) -> tuple[Value, Quality]:
-        """Of those that are not bad, if they are more than half; then with the reasons of the others."""
+        """Combine the values that are not bad. The result is bad unless they are a majority.
+
+        The result's quality includes the reason flags of all inputs.
+        """
         reasons: Quality = 0
-        for one in qualities:
-            reasons = worst(reasons, one)
-        known: list[Any] = [value for value, one in zip(values, qualities, strict=True) if not one & BAD]
-        if 2 * len(known) <= len(values):
+        for quality in qualities:
+            reasons = worst(reasons, quality)
+        usable: list[Any] = [
+            value for value, quality in zip(values, qualities, strict=True) if not quality & BAD
+        ]
+        if 2 * len(usable) <= len(values):
             return None, worst(reasons, BAD)
         if reasons & BAD:
             reasons = reasons & ~BAD | UNCERTAIN
         if self.way == "vote":
-            return self._vote(known, len(values), reasons)
-        if self.tolerance is not None and max(known) - min(known) > self.tolerance:
+            return self._vote(usable, len(values), reasons)
+        if self.tolerance is not None and max(usable) - min(usable) > self.tolerance:
             reasons = worst(reasons, UNCERTAIN | DISAGREE)
-        return middle(*known), reasons
+        return middle(*usable), reasons
 
-    def _vote(self, known: Sequence[bool], count: int, reasons: Quality) -> tuple[Value, Quality]:
-        yes = sum(known)
+    def _vote(self, usable: Sequence[bool], count: int, reasons: Quality) -> tuple[Value, Quality]:
+        yes = sum(usable)
         if 2 * yes > count:
             return True, reasons
-        if 2 * (yes + count - len(known)) <= count:  # whatever the others would say
+        if 2 * (yes + count - len(usable)) <= count:  # no majority, even if all failed sensors voted true
             return False, reasons
         return None, worst(reasons, BAD | DISAGREE)
 
 
 def redundant(expression: Expression, tolerance: float | None) -> RedundancyRule | None:
-    """What an expression is that has nothing but `median(…)` or `vote(…)` of tags; None for others."""
+    """Return the rule for an expression that is only `median(…)` or `vote(…)` of tags, otherwise None."""
     tree = expression.tree
     if not isinstance(tree, ast.Call) or not isinstance(tree.func, ast.Name):
         return None
-    way = _WAYS.get(tree.func.id)
-    if way is None or not all(isinstance(one, ast.Name) for one in tree.args):
+    method = _WAYS.get(tree.func.id)
+    if method is None or not all(isinstance(argument, ast.Name) for argument in tree.args):
         return None
-    return RedundancyRule(way, tolerance)
+    return RedundancyRule(method, tolerance)

@@ -1,4 +1,4 @@
-"""The interface through which an uplink keeps the messages that its receiver refuses."""
+"""The interface through which an uplink stores the messages that its receiver rejects."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from gateway.pipeline.flow.outbox import Entry, Position
 
 
 class RefusalScope(enum.Enum):
-    """What a refusal applies to."""
+    """The scope of a rejection: one message or a whole topic."""
 
     MESSAGE = "message"  # its size or content; later messages of the topic are sent as usual
     TOPIC = "topic"  # every message of the topic; later ones queue behind it, in order
-    UNKNOWN = "unknown"  # the message, or the topic once two of its messages in a row were refused
+    UNKNOWN = "unknown"  # the message, or the topic after two consecutive rejections
 
 
 class Rejection(msgspec.Struct, frozen=True):
-    """Why a receiver refused a message. The reason is logged, so it must not contain patient data."""
+    """The reason why a receiver rejected a message. It is logged, so it must not contain patient data."""
 
     reason: str
     scope: RefusalScope = RefusalScope.MESSAGE
@@ -34,7 +34,7 @@ class RefusedMessage(msgspec.Struct, eq=False, gc=False):
     topic: bytes
     payload: bytes
     qos: int
-    retain: bool  # of its rule: the current values are published again after it was delivered
+    retain: bool  # the rule's retain flag; if set, current values are republished after delivery
     buffer: str  # the name of the rule's buffer that it counts against
     position: Position
     is_probe: bool = False  # sent to find out whether the receiver accepts the topic again
@@ -42,7 +42,7 @@ class RefusedMessage(msgspec.Struct, eq=False, gc=False):
 
 
 class RefusedStore(Protocol):
-    """The refused messages of one uplink. No method blocks; `Uplink.wake` is called when one is due."""
+    """The rejected messages of one uplink. No method blocks; `Uplink.wake` is called when a retry is due."""
 
     @property
     def topics(self) -> Collection[bytes]:

@@ -1,4 +1,4 @@
-"""Report by exception: what of a scan is worth sending, for one layout and one policy."""
+"""Report by exception: selects the values of a scan to send, for one layout and one policy."""
 
 from __future__ import annotations
 
@@ -20,36 +20,36 @@ _TOGETHER_SHARE: Final = 20  # heartbeats due within 1/20 of their period go out
 
 
 class ReportOn(enum.Enum):
-    """What makes a value worth sending."""
+    """The condition that triggers a report."""
 
-    CHANGE = "change"  # it differs from what was last sent by more than its deadband, or its quality does
-    SCAN = "scan"  # it was read
-    BEND = "bend"  # the line through its values bends there: see `bends.py`
+    CHANGE = "change"  # the value moved beyond its deadband since the last report, or its quality changed
+    SCAN = "scan"  # every time the value is read
+    BEND = "bend"  # the trend bends at this value: see `bends.py`
 
 
 class ReportPolicy(msgspec.Struct, frozen=True):
-    """Durations in ns; 0 is off. Never applied to events."""
+    """When scanned values are reported. It never applies to events. Durations are in ns; 0 disables them."""
 
     on: ReportOn = ReportOn.CHANGE
-    min_ns: int = 0  # at least so long between two reports of one point; the change is sent when it is over
-    heartbeat_ns: int = 0  # at least one report of each point in this time
+    min_ns: int = 0  # minimum interval between reports of a point; a change is deferred until it ends
+    heartbeat_ns: int = 0  # maximum interval between reports of a point
 
 
 class PointReportState(msgspec.Struct, frozen=True, kw_only=True):
-    """Where one point stands: what was sent of it last, and what would have to happen for more."""
+    """The reporting state of one point: its last report, and the conditions for the next one."""
 
     policy: ReportPolicy
     deadband: float  # engineering units
     last: Value
-    quality: Quality  # of `last`
-    sent_ns: int | None  # monotonic; None where the policy has no use for it
-    is_held: bool  # changed, and kept back for `min_ns`
+    quality: Quality  # quality of `last`
+    sent_ns: int | None  # monotonic time of the last report; None if the policy does not track it
+    is_held: bool  # a change is deferred because of `min_ns`
 
 
 class Reporter:
-    """The memory of one layout under one policy: what was last sent of each point, and when.
+    """Report-by-exception state for one layout and policy: the last reported value and time of each point.
 
-    Works on whole tuples first: a scan equal to the one before costs one comparison.
+    Whole tuples are compared first, so an unchanged scan costs one comparison.
     """
 
     __slots__ = (
@@ -73,31 +73,32 @@ class Reporter:
     def __init__(
         self, layout: Layout, *, policy: ReportPolicy, columns: tuple[int, ...] | None = None
     ) -> None:
-        """`columns`: the part of the layout that this reporter is for, in order; None for all of it."""
+        """Initialise the reporter. `columns` selects the layout's columns, in order; None selects all."""
         self._layout = layout
         self._policy = policy
         self._min_ns = policy.min_ns
         self._spared_ns = 0
-        self.spared = 0  # values that were not sent because of that, until somebody sets it back
+        self.spared = 0  # values dropped by throttling; the caller resets this counter
         self._columns = columns = _part(layout, columns)
         self._pick = None if columns is None else picker(columns)
-        own = range(len(layout)) if columns is None else columns
-        self._place = {column: place for place, column in enumerate(own)}
-        bands = [deadband_of(layout, column) for column in own]
+        layout_columns = range(len(layout)) if columns is None else columns
+        self._place = {column: index for index, column in enumerate(layout_columns)}
+        bands = [deadband_of(layout, column) for column in layout_columns]
         self._deadbands: list[float] | None = bands if any(bands) else None
-        self._latest: Batch | None = None  # of our columns, whole
-        self._last: list[Value] | tuple[Value, ...] = []  # a list once it is not that of one batch
+        self._latest: Batch | None = None  # latest values of all selected columns
+        # last reported values; copied to a list on a partial update
+        self._last: list[Value] | tuple[Value, ...] = []
         self._last_quality: Quality | list[Quality] = 0
         self._sent_ns: list[int] = []
-        self._held: list[int] = []  # changed, but too early by `min_ns`
+        self._held: list[int] = []  # indexes of changes that are deferred by `min_ns`
         self.deadline_ns = _NEVER_NS
 
     def reports(self, policy: ReportPolicy, columns: tuple[int, ...] | None) -> bool:
-        """Whether these are its policy and its columns."""
+        """Return whether this reporter uses the given policy and columns."""
         return self._policy == policy and self._columns == _part(self._layout, columns)
 
     def spare(self, min_ns: int, now_ns: int) -> None:
-        """The way to the receiver is slow: at least so long between two reports of a point; 0: no more."""
+        """Throttle to at most one report per point every `min_ns`, for a slow link. 0 ends the throttling."""
         if self._spared_ns == min_ns:
             return
         self._spared_ns = min_ns
@@ -107,7 +108,7 @@ class Reporter:
             self._set_deadline()
 
     def offer(self, batch: Batch, now_ns: int) -> Batch | None:
-        """What of `batch` goes out now, as a batch of its own; None for nothing."""
+        """Return the part of `batch` to report now as a new batch, or None if there is nothing to report."""
         if batch.kind is Kind.EVENT:
             return self._events(batch)
         latest = self._latest
@@ -117,10 +118,10 @@ class Reporter:
             batch = self._picked(batch)
         if latest is None or self._policy.on is ReportOn.SCAN:
             self._latest = batch
-            if self._spared_ns and self._held:  # the scan that waited is replaced
+            if self._spared_ns and self._held:  # this scan replaces the deferred one
                 self.spared += len(batch.values)
             if latest is not None and self._min_ns and self._sent_ns[0] + self._min_ns > now_ns:
-                if not self._held:  # the last scan of this time goes out when it is over
+                if not self._held:  # the latest scan is reported when the minimum interval ends
                     self._held = list(range(len(self._last)))
                     self._set_deadline()
                 return None
@@ -129,7 +130,7 @@ class Reporter:
             self._latest = batch
             return self.due(now_ns) if now_ns >= self.deadline_ns else None
         if self._spared_ns and self._held:
-            self.spared += sum([batch.values[place] != latest.values[place] for place in self._held])
+            self.spared += sum([batch.values[index] != latest.values[index] for index in self._held])
         self._latest = batch
         if self._is_all_new(batch):
             return self._send_all(batch, now_ns)
@@ -143,7 +144,7 @@ class Reporter:
         return self._send(batch, changed, now_ns) if changed else None
 
     def due(self, now_ns: int) -> Batch | None:
-        """The deadline has come: what was held back, and heartbeats; values and times as last read."""
+        """Return the deferred changes and heartbeats that are due, with their last read values and times."""
         batch = self._latest
         if batch is None or now_ns < self.deadline_ns:
             return None
@@ -161,35 +162,40 @@ class Reporter:
 
     @property
     def columns(self) -> Iterable[int]:
-        """Of the layout, that it is for."""
+        """The layout columns that this reporter covers."""
         return self._place.keys()
 
     def again(self, now_ns: int) -> Batch | None:
-        """Everything as it was read last, as a snapshot; None where nothing was read as a whole."""
+        """Return the last read values as a snapshot for resending, or None if there has been no complete
+        scan.
+        """
         if self._latest is None:
             return None
-        told = self._send_all(self._latest, now_ns)
-        told.kind = Kind.SNAPSHOT
-        return told
+        snapshot = self._send_all(self._latest, now_ns)
+        snapshot.kind = Kind.SNAPSHOT
+        return snapshot
 
     def standing(self, column: int) -> PointReportState | None:
-        """Of the point in a column of the layout; None where nothing was sent yet, or it is not ours."""
-        place = self._place.get(column)
-        if place is None or self._latest is None:
+        """Return the reporting state of a layout column, or None if it is not covered or not yet reported."""
+        index = self._place.get(column)
+        if index is None or self._latest is None:
             return None
         return PointReportState(
             policy=msgspec.structs.replace(self._policy, min_ns=self._min_ns),
             deadband=deadband_of(self._layout, column),
-            last=self._last[place],
-            quality=_as_list(self._last_quality, len(self._last))[place],
-            sent_ns=self._sent_ns[place] if self._sent_ns else None,
-            is_held=place in self._held,
+            last=self._last[index],
+            quality=_as_list(self._last_quality, len(self._last))[index],
+            sent_ns=self._sent_ns[index] if self._sent_ns else None,
+            is_held=index in self._held,
         )
 
-    # What changed
+    # Change detection
 
     def _is_all_new(self, batch: Batch) -> bool:
-        """Whether no value is what was sent last: stops at the first that is, and lists nothing."""
+        """Return whether every value differs from its last report.
+
+        Stops at the first match and builds no list.
+        """
         if self._deadbands is not None or self._min_ns:
             return False
         if batch.unlike is not None and batch.unlike is self._last:
@@ -211,13 +217,13 @@ class Reporter:
 
     def _not_too_early(self, changed: list[int], now_ns: int) -> list[int]:
         limit, sent = now_ns - self._min_ns, self._sent_ns
-        ready = [place for place in changed if sent[place] <= limit]
+        ready = [index for index in changed if sent[index] <= limit]
         if len(ready) == len(changed):
             self._held = []
         else:
-            taken = set(ready)
-            self._held = [place for place in changed if place not in taken]
-            first_ns = min(sent[place] for place in self._held) + self._min_ns
+            ready_set = set(ready)
+            self._held = [index for index in changed if index not in ready_set]
+            first_ns = min(sent[index] for index in self._held) + self._min_ns
             self.deadline_ns = min(self.deadline_ns, first_ns)
         return ready
 
@@ -226,10 +232,10 @@ class Reporter:
         if not heartbeat_ns or min(self._sent_ns) + heartbeat_ns > now_ns:
             return ready
         limit = now_ns - heartbeat_ns + heartbeat_ns // _TOGETHER_SHARE
-        alive = {place for place, sent_ns in enumerate(self._sent_ns) if sent_ns <= limit}
+        alive = {index for index, sent_ns in enumerate(self._sent_ns) if sent_ns <= limit}
         return sorted(alive.union(ready))
 
-    # What goes out
+    # Output
 
     def _send_all(self, batch: Batch, now_ns: int) -> Batch:
         quality = batch.quality
@@ -242,45 +248,47 @@ class Reporter:
         return part_of(batch, columns=self._columns, rows=None)
 
     def _own_last(self) -> list[Value]:
-        """What was sent last, to be changed."""
+        """Return the last reported values as a mutable list."""
         if not isinstance(self._last, list):
             self._last = list(self._last)
         return self._last
 
-    def _send(self, batch: Batch, places: list[int], now_ns: int) -> Batch:
+    def _send(self, batch: Batch, indexes: list[int], now_ns: int) -> Batch:
         values, last = batch.values, self._own_last()
-        for place in places:
-            last[place] = values[place]
+        for index in indexes:
+            last[index] = values[index]
         quality = batch.quality
         if quality != self._last_quality:
             column = _as_list(self._last_quality, len(last))
             new_column = batch.quality_column()
-            for place in places:
-                column[place] = new_column[place]
+            for index in indexes:
+                column[index] = new_column[index]
             same = column.count(column[0]) == len(column)
             self._last_quality = column[0] if same else column
         if self._sent_ns:
             sent = self._sent_ns
-            for place in places:
-                sent[place] = now_ns
+            for index in indexes:
+                sent[index] = now_ns
             if self._held:
-                done = set(places)
-                self._held = [place for place in self._held if place not in done]
+                done = set(indexes)
+                self._held = [index for index in self._held if index not in done]
             self._set_deadline()
-        own = self._columns
-        columns = tuple(places) if own is None else tuple([own[place] for place in places])
-        return part_of(batch, columns=columns, rows=places)
+        layout_columns = self._columns
+        columns = (
+            tuple(indexes) if layout_columns is None else tuple([layout_columns[index] for index in indexes])
+        )
+        return part_of(batch, columns=columns, rows=indexes)
 
     def _set_deadline(self) -> None:
         deadline_ns = _NEVER_NS
         if self._policy.heartbeat_ns:
             deadline_ns = min(self._sent_ns) + self._policy.heartbeat_ns
         if self._held:
-            held_ns = min(self._sent_ns[place] for place in self._held) + self._min_ns
+            held_ns = min(self._sent_ns[index] for index in self._held) + self._min_ns
             deadline_ns = min(deadline_ns, held_ns)
         self.deadline_ns = deadline_ns
 
-    # Parts of a layout
+    # Column selection
 
     def _picked(self, batch: Batch) -> Batch:
         assert self._pick is not None
@@ -308,7 +316,7 @@ class Reporter:
         )
 
     def _events(self, batch: Batch) -> Batch | None:
-        """Events go out as they are: those of our columns, repeated points included."""
+        """Return the events for this reporter's columns unfiltered, including repeated points."""
         columns = batch.columns if batch.columns is not None else tuple(range(len(batch.values)))
         if self._columns is None:
             rows: list[int] | None = None
@@ -322,17 +330,20 @@ class Reporter:
         return part_of(batch, columns=columns, rows=rows)
 
     def _note(self, events: Batch, columns: tuple[int, ...], rows: list[int] | None, latest: Batch) -> None:
-        """Where a layout is scanned too: events are what was last sent, and what a heartbeat repeats."""
+        """Merge events into the state of a scanned layout, so that comparisons and heartbeats use their
+        values.
+        """
         count = len(latest.values)
         values, quality = list(latest.values), _as_list(latest.quality, count)
         times, doubts = _column(latest.source_time_ns, count), _column(latest.time_quality, count)
         sent_quality, last = _as_list(self._last_quality, count), self._own_last()
-        read_ns = list(latest.read_ns or (latest.received_ns,) * len(self._layout))  # others keep their time
+        # other points keep their read time
+        read_ns = list(latest.read_ns or (latest.received_ns,) * len(self._layout))
         for row, column in zip(range(len(columns)) if rows is None else rows, columns, strict=True):
-            place, read_ns[column] = self._place[column], events.received_ns
-            values[place] = last[place] = events.values[row]
-            quality[place] = sent_quality[place] = _at(events.quality, row)
-            times[place], doubts[place] = _at(events.source_time_ns, row), _at(events.time_quality, row)
+            index, read_ns[column] = self._place[column], events.received_ns
+            values[index] = last[index] = events.values[row]
+            quality[index] = sent_quality[index] = _at(events.quality, row)
+            times[index], doubts[index] = _at(events.source_time_ns, row), _at(events.time_quality, row)
         self._last_quality = sent_quality
         self._latest = msgspec.structs.replace(
             latest,
@@ -355,7 +366,7 @@ def _column(column: Any, count: int) -> list[Any]:
 
 
 def part_of(batch: Batch, *, columns: tuple[int, ...] | None, rows: list[int] | None) -> Batch:
-    """`batch` with only `rows` (None: all), ready to be numbered."""
+    """Return a copy of `batch` with only `rows` (None for all), ready to be numbered."""
     values, quality, source = batch.values, batch.quality, batch.source_time_ns
     time_quality, native = batch.time_quality, batch.native
     if rows is not None:
@@ -400,18 +411,18 @@ def split_by_read_time(batch: Batch) -> Iterator[Batch]:
 
 
 def _places_that_differ(new: Sequence[object], old: Sequence[object]) -> list[int]:
-    """Without a step of ours for each place: this looks at every value of every scan that is not equal."""
+    """Return the indexes at which two sequences differ. This is a hot path, so it avoids a Python loop."""
     return list(compress(range(len(old)), map(ne, new, old)))
 
 
 def _part(layout: Layout, columns: tuple[int, ...] | None) -> tuple[int, ...] | None:
-    """None for all of it."""
+    """Return `columns`, or None if they are the whole layout in order."""
     is_whole = columns is not None and len(columns) == len(layout)
     return None if is_whole and columns == tuple(range(len(layout))) else columns
 
 
 def picker(columns: tuple[int, ...]) -> Any:
-    """Makes a tuple of some places of another tuple."""
+    """Return a function that selects the given indexes of a tuple, as a tuple."""
     if len(columns) == 1:
         only = columns[0]
         return lambda column: (column[only],)
@@ -419,25 +430,27 @@ def picker(columns: tuple[int, ...]) -> Any:
 
 
 def deadband_of(layout: Layout, column: int) -> float:
-    """By how much a point must change to be reported, in engineering units."""
+    """Return the change that a point must exceed to be reported, in engineering units."""
     point = layout.points[column]
     if point.deadband_percent and point.low is not None and point.high is not None:
         return max(point.deadband, (point.high - point.low) * point.deadband_percent / 100)
     return point.deadband
 
 
-def _beyond(places: list[int], new: Sequence[Any], old: Sequence[Any], bands: Sequence[float]) -> list[int]:
-    """Those that moved by more than their band; 0 is none. Where all are numbers, without a call for each."""
+def _beyond(indexes: list[int], new: Sequence[Any], old: Sequence[Any], bands: Sequence[float]) -> list[int]:
+    """Return the indexes whose value moved by more than its deadband (0 for none), with a fast path for
+    numbers.
+    """
     try:
-        return [place for place in places if not abs(new[place] - old[place]) <= bands[place]]
+        return [index for index in indexes if not abs(new[index] - old[index]) <= bands[index]]
     except TypeError:
-        return [p for p in places if not bands[p] or _exceeds(new[p], old[p], bands[p])]
+        return [p for p in indexes if not bands[p] or _exceeds(new[p], old[p], bands[p])]
 
 
 def _exceeds(new: Value, old: Value, band: float) -> bool:
     if isinstance(new, (int, float)) and isinstance(old, (int, float)):
         return abs(new - old) > band
-    return True  # to or from "no value" is always worth a report
+    return True  # a change to or from None is always reported
 
 
 def _as_list(quality: Quality | Sequence[Quality], count: int) -> list[Quality]:

@@ -1,4 +1,4 @@
-"""Counters that clients of a server may clear: what devices counted since, beside their own counters."""
+"""Counters that a server's clients can reset. Each shows what a device counter has counted since the reset."""
 
 from __future__ import annotations
 
@@ -15,36 +15,36 @@ from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.report import part_of
 
 BEGAN_ANEW: Final = 1
-"""Native flag of a tally: its count cannot be compared with the one before. The device began anew."""
+"""Native flag of a resettable counter: the device counter restarted, so the count is discontinuous."""
 _NOT_COUNTED: Final = BAD | SUBSTITUTED
 
 
 class Count(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a tally stands."""
+    """The state of one resettable counter."""
 
-    base: int = 0  # what the device's counter was at the last clear
-    last: int | None = None  # what it was when it was read last
-    has_jumped: bool = False  # it began anew since it was frozen last
-    frozen: Frozen | None = None  # as it was then
+    base: int = 0  # value of the device counter at the last reset
+    last: int | None = None  # last value read from the device counter
+    has_jumped: bool = False  # the device counter has restarted since the last freeze
+    frozen: Frozen | None = None  # value at the last freeze
 
 
 _NEW: Final = Count()
 
 
 class TallyBlock(msgspec.Struct, frozen=True, eq=False):
-    """Tallies of the counters of one layout, and for each the column of its counter."""
+    """The resettable counters for one source layout, with the source column of each."""
 
     layout: Layout
     source: Layout
     columns: tuple[int, ...]
-    jumps: tuple[int, ...]  # native flags with which the device says that it began anew
+    jumps: tuple[int, ...]  # native flags with which the device signals a counter restart
 
 
 class ResettableCounters:
-    """Batches of counters come in, batches of tallies come out. Pure.
+    """Converts batches of device counters into batches of resettable counters. Does no I/O.
 
-    A counter that is smaller than before began anew, whether it rolled over or was reset: nobody knows which,
-    so that its tally is what it says since, marked `BEGAN_ANEW`.
+    A device counter that decreases has rolled over or been reset. The two cannot be distinguished, so the
+    count restarts at the device's value and is flagged `BEGAN_ANEW`.
     """
 
     def __init__(
@@ -54,23 +54,27 @@ class ResettableCounters:
         *,
         unknown: Count = _NEW,
     ) -> None:
-        """`counts`: by device/tag of the tallies, from before a restart or a reload; `unknown`: of others."""
+        """Initialise the counters.
+
+        `counts` is the state from before a restart or reload, by device/tag. Other counters start with
+        `unknown`.
+        """
         self.blocks: Final = tuple(blocks)
         self._of: Final[dict[Layout, list[TallyBlock]]] = {}
         for block in self.blocks:
             self._of.setdefault(block.source, []).append(block)
         self._places: Final = {block: _places(block) for block in self.blocks}
         names = [point.name for block in self.blocks for point in block.layout.points]
-        known = counts or {}
-        self.counts: Final = {name: known.get(name, unknown) for name in names}
+        saved = counts or {}
+        self.counts: Final = {name: saved.get(name, unknown) for name in names}
 
     def begin(self, image: Image, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
-        """What can be said at once of tallies that are new, of counters that were read before."""
+        """Yield initial values for new resettable counters whose device counters have already been read."""
         for block in self.blocks:
             view = image.snapshot(block.source).view()
             if _is_unread(view.quality) or not _is_unread(image.snapshot(block.layout).quality):
                 continue
-            known = Batch(
+            current = Batch(
                 layout=block.source,
                 values=tuple(view.values),
                 quality=view.quality,
@@ -79,84 +83,94 @@ class ResettableCounters:
                 columns=tuple(range(len(block.source))),
                 kind=Kind.EVENT,
             )
-            yield from self._made(block, known)
+            yield from self._made(block, current)
 
     def after(self, batch: Batch) -> Iterator[Batch]:
-        """What a batch of counters makes of their tallies."""
+        """Yield the resettable counter values that result from a batch of device counters."""
         for block in self._of.get(batch.layout, ()):
             yield from self._made(block, batch)
 
     def with_frozen(self, frozen: Mapping[str, Frozen], *, clear: bool) -> dict[str, Count]:
-        """All counts with these frozen, and cleared; to be on disk before `set` makes it so.
+        """Return all counts with the given counters frozen, and reset if `clear` is set.
 
-        What had no value when it was frozen counts on.
+        Save the result to disk before applying it with `set`. A counter that had no value when frozen is not
+        reset.
         """
-        found = dict(self.counts)
-        for name, one in frozen.items():
-            count = found[name]
-            is_cleared = clear and one.value is not None and count.last is not None
-            found[name] = Count(
+        updated = dict(self.counts)
+        for name, frozen_value in frozen.items():
+            count = updated[name]
+            is_cleared = clear and frozen_value.value is not None and count.last is not None
+            updated[name] = Count(
                 base=count.last if is_cleared and count.last is not None else count.base,
                 last=count.last,
-                frozen=one,
+                frozen=frozen_value,
             )
-        return found
+        return updated
 
     def set(
         self, names: Collection[str], counts: Mapping[str, Count], received_ns: int, monotonic_ns: int
     ) -> Iterator[Batch]:
-        """These stand as `counts` has them, made a moment ago. What they show with it, as events."""
+        """Apply the state that `with_frozen` has just returned to the named counters, and yield changes as
+        events.
+        """
         changed = set()
         for name in names:
-            now, wanted = self.counts[name], counts[name]
-            has_jumped = now.last != wanted.last and (now.last is None or now.last < (wanted.last or 0))
-            base = now.base if has_jumped else wanted.base
-            self.counts[name] = Count(base=base, last=now.last, has_jumped=has_jumped, frozen=wanted.frozen)
+            now, requested = self.counts[name], counts[name]
+            has_jumped = now.last != requested.last and (now.last is None or now.last < (requested.last or 0))
+            base = now.base if has_jumped else requested.base
+            self.counts[name] = Count(
+                base=base, last=now.last, has_jumped=has_jumped, frozen=requested.frozen
+            )
             if base != now.base:
                 changed.add(name)
         for block in self.blocks:
-            own = [column for column, point in enumerate(block.layout.points) if point.name in changed]
-            if own:
-                found = [self.counts[block.layout.points[column].name] for column in own]
+            changed_columns = [
+                column for column, point in enumerate(block.layout.points) if point.name in changed
+            ]
+            if changed_columns:
+                updated = [self.counts[block.layout.points[column].name] for column in changed_columns]
                 yield Batch(
                     layout=block.layout,
-                    values=tuple([(one.last or 0) - one.base for one in found]),
-                    quality=tuple([one.frozen.quality if one.frozen else 0 for one in found]),
-                    columns=tuple(own),
+                    values=tuple([(count.last or 0) - count.base for count in updated]),
+                    quality=tuple([count.frozen.quality if count.frozen else 0 for count in updated]),
+                    columns=tuple(changed_columns),
                     received_ns=received_ns,
                     monotonic_ns=monotonic_ns,
                     kind=Kind.EVENT,
                     cause=Cause.EVENT,
                 )
 
-    # --- parts ----------------------------------------------------------------------------------------------
+    # Helpers
 
     def _made(self, block: TallyBlock, batch: Batch) -> Iterator[Batch]:
-        """A scan of the counters is one of the tallies; where one began anew, an event says so before it."""
+        """Yield the resettable counter values for a batch.
+
+        In a scan, a counter restart is first reported as an event.
+        """
         is_scan = batch.columns is None
         if batch.columns is None:
-            pairs = [(column, place) for place, column in enumerate(block.columns)]
+            pairs = [(column, index) for index, column in enumerate(block.columns)]
         else:
-            places = self._places[block]
-            pairs = [(row, place) for row, column in enumerate(batch.columns) for place in places[column]]
+            indexes = self._places[block]
+            pairs = [(row, index) for row, column in enumerate(batch.columns) for index in indexes[column]]
         if not pairs:
             return
-        rows = [row for row, _place in pairs]
+        rows = [row for row, _index in pairs]
         values: list[Value] = []
         marks: list[int] = []
-        for row, place in pairs:
-            is_marked = bool((_at(batch.native, row) or 0) & block.jumps[place])
-            name = block.layout.points[place].name
+        for row, index in pairs:
+            is_marked = bool((_at(batch.native, row) or 0) & block.jumps[index])
+            name = block.layout.points[index].name
             value, mark = self._count(name, batch.values[row], _at(batch.quality, row), is_marked=is_marked)
             values.append(value)
             marks.append(mark)
-        made = Batch(
+        result = Batch(
             layout=block.layout,
             values=tuple(values),
             received_ns=batch.received_ns,
             monotonic_ns=batch.monotonic_ns,
             quality=_of(batch.quality, rows),
-            columns=None if is_scan else tuple([place for _row, place in pairs]),
+            columns=None if is_scan else tuple([index for _row, index in pairs]),
             kind=batch.kind,
             cause=batch.cause,
             source_time_ns=_of(batch.source_time_ns, rows),
@@ -164,14 +178,14 @@ class ResettableCounters:
             native=tuple(marks) if any(marks) else None,
         )
         if is_scan and any(marks):
-            jumped = [place for place, mark in enumerate(marks) if mark]
-            event = part_of(made, columns=tuple(jumped), rows=jumped)
+            jumped = [index for index, mark in enumerate(marks) if mark]
+            event = part_of(result, columns=tuple(jumped), rows=jumped)
             event.kind, event.cause = Kind.EVENT, Cause.EVENT
             yield event
-        yield made
+        yield result
 
     def _count(self, name: str, value: Value, quality: Quality, *, is_marked: bool) -> tuple[Value, int]:
-        """What is shown, and its native flags. What people set is shown as it is."""
+        """Update a counter and return its value and native flags. Bad and overridden values pass unchanged."""
         if not isinstance(value, int) or quality & _NOT_COUNTED:
             return value, 0
         count = self.counts[name]
@@ -185,16 +199,16 @@ class ResettableCounters:
 
 
 def _places(block: TallyBlock) -> list[list[int]]:
-    """By column of the counters: the tallies of each."""
-    found: list[list[int]] = [[] for _ in block.source.points]
-    for place, column in enumerate(block.columns):
-        found[column].append(place)
-    return found
+    """Return, for each source column, the indexes of its resettable counters."""
+    indexes: list[list[int]] = [[] for _ in block.source.points]
+    for index, column in enumerate(block.columns):
+        indexes[column].append(index)
+    return indexes
 
 
 def _is_unread(quality: Quality | tuple[Quality, ...]) -> bool:
     column = quality if isinstance(quality, tuple) else (quality,)
-    return all(one & NOT_YET_READ for one in column)
+    return all(point_quality & NOT_YET_READ for point_quality in column)
 
 
 def _at(column: Any, row: int) -> Any:

@@ -1,4 +1,4 @@
-"""When which device is scanned: on a grid of the monotonic clock, without drift, never twice at once."""
+"""Schedules device scans on a grid of the monotonic clock, without drift or overlap."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ Key = TypeVar("Key", bound=Hashable)
 
 STAGGER_SHARE: Final = 10  # scans of one class start within 1/10 of their period, at most STAGGER_LIMIT_NS
 STAGGER_LIMIT_NS: Final = 1_000_000_000
-GRID_NS: Final = 50_000_000  # scans start together on a grid: one wake of the loop costs more than a scan
+GRID_NS: Final = 50_000_000  # scans start together on this grid, since waking the loop costs more than a scan
 
 
 class Entry(Generic[Key]):
-    """One scan class of one device. `every_ns` 0 is continuous: the next starts when the last ended."""
+    """One scan class of one device. If `every_ns` is 0, each scan starts when the previous one ends."""
 
     __slots__ = ("every_ns", "group", "is_running", "is_waiting", "key", "next_ns", "overruns", "scans")
 
@@ -27,13 +27,13 @@ class Entry(Generic[Key]):
         self.is_running = False
         self.is_waiting = False
         self.scans = 0
-        self.overruns = 0  # slots that passed while the scan before was still running or waiting
+        self.overruns = 0  # slots missed because the previous scan was still running or queued
 
 
 class ScanSchedule(Generic[Key]):
-    """Says which scans to start; told when they end. Pure: the time is an argument.
+    """Decides which scans to start; the caller reports when they end. The time is passed as an argument.
 
-    Scans of one group (a device) never overlap: a second one waits for the first, in order.
+    Scans of one group (a device) never overlap: they are queued in order.
     """
 
     def __init__(self) -> None:
@@ -52,15 +52,15 @@ class ScanSchedule(Generic[Key]):
         self._push(entry)
 
     def entries(self) -> list[Entry[Key]]:
-        """All of them, for counters."""
+        """Return all entries, for statistics."""
         return list(self._entries.values())
 
     def deadline_ns(self) -> int | None:
-        """When `due` wants to be called next."""
+        """Return when `due` must next be called, or None if nothing is scheduled."""
         return self._heap[0][0] if self._heap else None
 
     def due(self, now_ns: int) -> list[Key]:
-        """The scans to start now; each must be reported to `done` once it ended."""
+        """Return the scans to start now. Call `done` for each when it ends."""
         started: list[Key] = []
         heap = self._heap
         while heap and heap[0][0] <= now_ns:
@@ -78,15 +78,15 @@ class ScanSchedule(Generic[Key]):
         return started
 
     def hasten(self, key: Key) -> list[Key]:
-        """Scan `key` now, out of turn; its slots stay where they are. The scans to start now."""
+        """Request an extra scan of `key` without moving its regular slots. Return the scans to start now."""
         entry = self._entries[key]
         return [] if entry.is_running or entry.is_waiting else self._admit(entry)
 
     def done(self, key: Key, now_ns: int, *, defer_ns: int = 0, again_ns: int | None = None) -> list[Key]:
-        """`key` has ended: the scans that may start because of it.
+        """Record that the scan `key` has ended, and return the scans that can now start.
 
-        `defer_ns` holds a continuous scan back, where there was nothing to wait for (link down). `again_ns`
-        is for a scan that was not made: when to look again, where that is before its next slot.
+        `defer_ns` delays a continuous scan that returned immediately (link down). `again_ns` is the retry
+        time of a skipped scan, if that is before its next slot.
         """
         entry = self._entries[key]
         entry.is_running = False
@@ -109,7 +109,7 @@ class ScanSchedule(Generic[Key]):
         return [self._start(following)]
 
     def _admit(self, entry: Entry[Key]) -> list[Key]:
-        """Start it, or have it wait for the one of its group that runs."""
+        """Start the scan, or queue it if another scan of its group is running."""
         if entry.group not in self._busy:
             return [self._start(entry)]
         entry.is_waiting = True
@@ -128,7 +128,7 @@ class ScanSchedule(Generic[Key]):
 
 
 def staggered(*, now_ns: int, every_ns: int, index: int, count: int, over_whole_period: bool) -> int:
-    """First scan time of the `index`-th of `count` devices of one class: not all at once."""
+    """Return the first scan time of device `index` of `count`, so that a class's scans are spread out."""
     if over_whole_period:
         window_ns = every_ns
     else:
@@ -138,5 +138,5 @@ def staggered(*, now_ns: int, every_ns: int, index: int, count: int, over_whole_
 
 
 def on_grid(now_ns: int) -> int:
-    """The next point of the grid that all links share."""
+    """Round a time up to the scan grid that all links share."""
     return now_ns + -now_ns % GRID_NS

@@ -1,4 +1,4 @@
-"""A service that is told of what is read: it changes over to a new configuration together with the hub."""
+"""The protocol for services that subscribe to values and switch configuration together with the hub."""
 
 from __future__ import annotations
 
@@ -9,17 +9,25 @@ from gateway.core.service import Section_contra, Service
 from gateway.pipeline.flow.hub import Stream, Subscriber
 
 Subscription: TypeAlias = tuple[Stream, Sequence[Subscriber]]
-"""Points, the policy by which they are reported, and who is told."""
+"""A stream (points and report policy) and its subscribers."""
 
 
 @runtime_checkable
 class FlowService(Service[Section_contra], Protocol[Section_contra]):
-    """Made, `connect`, `start`; at a reload `release`, `connect`, `reload`; at last `stop`."""
+    """A service that subscribes to values from the hub.
 
-    async def release(self, section: Section_contra) -> int:  # noqa: ARG002 - of no use here
-        """Before a reload: end what `section` says something new about. How many parts; all else goes on."""
+    It is started with `connect` and `start`, reloaded with `release`, `connect` and `reload`, and ended with
+    `stop`.
+    """
+
+    async def release(self, section: Section_contra) -> int:  # noqa: ARG002 - unused in the default
+        """Before a reload, stop the parts that `section` changes and return their number.
+
+        The rest keeps running.
+        """
         return 0
 
-    def connect(self, section: Section_contra) -> Iterable[Subscription]:  # noqa: ARG002 - of no use here
-        """What to be told of from now on. The hub changes over in the same turn of the loop."""
+    # unused in the default
+    def connect(self, section: Section_contra) -> Iterable[Subscription]:  # noqa: ARG002
+        """Return the new subscriptions. The hub switches to them in the same event loop iteration."""
         return ()

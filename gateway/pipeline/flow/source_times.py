@@ -19,7 +19,7 @@ from gateway.pipeline.flow.timeline import Timeline
 
 READ_AGAIN_MIN_NS: Final = 2 * NS_PER_S  # between two requests for current values; doubles with each
 READ_AGAIN_MAX_NS: Final = 60 * NS_PER_S
-_OUTAGE: Final = "outage"  # `Count.of`
+_OUTAGE: Final = "outage"  # value of `Count.of` that marks a saved outage
 
 
 class TimePolicy(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,7 +40,7 @@ class SourceTimes:
         self._policies: Mapping[Layout, TimePolicy] = {}
         self._devices: dict[str, TimePolicy] = {}
         self._clocks: dict[str, DeviceClock] = {}
-        self._past: dict[str, PastTimes] = {}  # by device, of those with `timestamps: gateway`
+        self._past: dict[str, PastTimes] = {}  # by device, for devices with `timestamps: gateway`
         self._lost_ns: dict[str, int] = {}  # by device: the outage in which the previous run ended
         self._requests: dict[str, tuple[int, int]] = {}  # by device: time of the last request, wait after it
 
@@ -61,12 +61,15 @@ class SourceTimes:
         self._policies, self._image = policies, image
 
     def take(self, batch: Batch) -> list[Batch] | None:
-        """As `Timeline.take`, for a batch that has source times or whose layout is in `timelines`."""
+        """Check a batch's times with `Timeline.take`.
+
+        Call it for batches with source times or a layout in `timelines`.
+        """
         layout = batch.layout
         timeline = self.timelines.get(layout)
         if timeline is None:
             policy = self._policies.get(layout)
-            if policy is None:  # calculated
+            if policy is None:  # a layout of calculated tags
                 return None
             if policy.uses_gateway_time:
                 if batch.cause is Cause.HISTORY:  # the time of arrival says nothing about a past value
@@ -83,7 +86,7 @@ class SourceTimes:
         return timeline.take(batch)
 
     def outages(self) -> Iterator[Count]:
-        """Yield when each device with its own times was lost, if it still is, to be saved for `restore`."""
+        """Yield the start of each open outage of a device with its own timestamps, to be saved for `restore`."""
         lost: dict[str, int] = {}
         for layout, policy in self._policies.items():
             if (policy.is_always_current or layout in self.timelines) and self._image.has(layout):
@@ -93,7 +96,8 @@ class SourceTimes:
                 if not last_ns:
                     last_ns = self._lost_ns.get(layout.device, 0)
                 elif not any(
-                    one & COMM_LOST for one in (set(quality) if isinstance(quality, tuple) else (quality,))
+                    point_quality & COMM_LOST
+                    for point_quality in (set(quality) if isinstance(quality, tuple) else (quality,))
                 ):
                     continue
                 lost[layout.device] = max(last_ns, lost.get(layout.device, 0))
@@ -121,7 +125,7 @@ class SourceTimes:
         clock.report(device_ns - wall_ns)
 
     def due(self) -> Iterator[Batch]:
-        """As `Timeline.due`, for all layouts. Call it about once a second."""
+        """Yield the results of `Timeline.due` for all layouts. Call it about once a second."""
         wall_ns, now_ns = self._clock.wall_ns(), self._clock.monotonic_ns()
         for clock in self._clocks.values():
             clock.check_gateway_clock()
@@ -129,7 +133,7 @@ class SourceTimes:
             yield from timeline.due(wall_ns, now_ns)
 
     def devices_to_read(self) -> Iterable[str]:
-        """Return the devices to ask for their current values now, because their events left a doubt."""
+        """Return the devices whose current values must be read now, because their events were ambiguous."""
         now_ns, devices = self._clock.monotonic_ns(), dict[str, None]()
         for layout, timeline in self.timelines.items():
             if timeline.needs_reading(now_ns) and (

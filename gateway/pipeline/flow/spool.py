@@ -1,7 +1,7 @@
-"""Records of rules with `durability: spill`: in memory while the uplink keeps up, on disk once it does not.
+"""Buffers records of rules with `durability: spill` in memory, and writes them to disk if the uplink lags.
 
-What the far end acknowledges before that is never written. Everything else is appended to a lane of its own,
-in the order of its numbers, whatever rule it is of. A crash loses what is in here and not acknowledged.
+Records that the peer acknowledges in time are never written. The others are appended to a dedicated lane in
+sequence order, regardless of their rule. A crash loses the unacknowledged records in memory.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ Position: TypeAlias = tuple[int, int]
 """(epoch, seq), compared as a tuple."""
 
 AFTER_NS: Final = 1_000_000_000  # a record that waits longer than this for its acknowledgement goes to disk
-_RECORD_BYTES: Final = 600  # of memory, about, for a record …
-_VALUE_BYTES: Final = 40  # … and for each value in it
+_RECORD_BYTES: Final = 600  # approximate memory per record
+_VALUE_BYTES: Final = 40  # approximate memory per value in a record
 
 HELD: Final = Bound(
     noun="spool_held",
@@ -33,7 +33,7 @@ HELD: Final = Bound(
 
 
 class _Held:
-    """One record; its own receipt."""
+    """A buffered record, which also acts as its own receipt."""
 
     __slots__ = ("batch", "callbacks", "is_settled", "position", "receipt", "since_ns", "size", "stream")
 
@@ -43,16 +43,16 @@ class _Held:
         self.stream = stream
         self.size = size
         self.since_ns = since_ns
-        self.is_settled = False  # acknowledged
-        self.receipt: Receipt | None = None  # once it is on its way to disk
+        self.is_settled = False  # acknowledged by the peer
+        self.receipt: Receipt | None = None  # set once the record has been passed to the journal
         self.callbacks: list[Callable[[], None]] = []
 
     def is_committed(self) -> bool:
-        """Whether the far end or the disk has it."""
+        """Return whether the record has been acknowledged or is on disk."""
         return self.is_settled or (self.receipt is not None and self.receipt.is_committed())
 
     def on_commit(self, callback: Callable[[], None]) -> None:
-        """Call back once one of them has."""
+        """Call `callback` once the record has been acknowledged or is on disk."""
         if self.is_settled:
             callback()
         elif self.receipt is not None:
@@ -61,7 +61,7 @@ class _Held:
             self.callbacks.append(callback)
 
     def settle(self) -> None:
-        """The far end has it."""
+        """Mark the record as acknowledged by the peer, and run the callbacks."""
         self.is_settled = True
         self.batch = None
         callbacks, self.callbacks = self.callbacks, []
@@ -69,7 +69,7 @@ class _Held:
             callback()
 
     def written(self, receipt: Receipt) -> None:
-        """It is on its way to disk."""
+        """Record that the journal is writing the record, and move the callbacks to its receipt."""
         self.receipt = receipt
         self.batch = None
         callbacks, self.callbacks = self.callbacks, []
@@ -78,7 +78,7 @@ class _Held:
 
 
 class Spool:
-    """For the loop's thread."""
+    """The in-memory buffer of unacknowledged records. Use it only from the event loop's thread."""
 
     def __init__(
         self,
@@ -87,68 +87,68 @@ class Spool:
         monotonic_ns: Callable[[], int],
         max_bytes: int,
     ) -> None:
-        """`append(batch, stream)` writes to the lane; positions rise."""
+        """Initialise the spool. `append(batch, stream)` writes to the lane, and is called in position order."""
         self.max_bytes = max_bytes
         self.bytes = 0
-        self.spilled = 0  # records written
-        self.spared = 0  # records acknowledged before they had to be
-        self.last: Position = (0, 0)  # of all that were ever held
+        self.spilled = 0  # records written to disk
+        self.spared = 0  # records acknowledged before they had to be written
+        self.last: Position = (0, 0)  # position of the newest record ever buffered
         self._append = append
         self._monotonic_ns = monotonic_ns
         self._held: deque[_Held] = deque()
         self._by_position: dict[Position, _Held] = {}
-        self._receipt: Receipt | None = None  # of the record written last
+        self._receipt: Receipt | None = None  # receipt of the last record written
 
     def __len__(self) -> int:
         return len(self._by_position)
 
     def levels(self) -> tuple[Level, ...]:
-        """How full it is."""
+        """Return the memory usage and its limit."""
         return (HELD.at(self.bytes, self.max_bytes, self.spilled),)
 
     def hold(self, batch: Batch, stream: str) -> Receipt:
-        """Take a numbered record. Its receipt is committed once it is acknowledged or on disk."""
+        """Buffer a numbered record. The returned receipt is committed once it is acknowledged or on disk."""
         size = _RECORD_BYTES + _VALUE_BYTES * len(batch.values)
-        held = _Held(batch, stream, size, self._monotonic_ns())
-        self._held.append(held)
-        self._by_position[held.position] = held
+        record = _Held(batch, stream, size, self._monotonic_ns())
+        self._held.append(record)
+        self._by_position[record.position] = record
         self.bytes += size
-        self.last = held.position
+        self.last = record.position
         if self.bytes > self.max_bytes:
             self.spill()
-        return held
+        return record
 
     def acknowledged(self, position: Position) -> None:
-        """The far end has the record, which need not be one of these."""
-        held = self._by_position.pop(position, None)
-        if held is None:
+        """Release the record that the peer has acknowledged. Unknown positions are ignored."""
+        record = self._by_position.pop(position, None)
+        if record is None:
             return
-        self.bytes -= held.size
+        self.bytes -= record.size
         self.spared += 1
-        held.settle()
+        record.settle()
         while self._held and self._held[0].is_settled:
             self._held.popleft()
 
     def low(self) -> Position:
-        """Everything up to here was acknowledged or given to the disk."""
+        """Return the position up to which all records have been acknowledged or passed to the journal."""
         if not self._held:
             return self.last
         epoch, seq = self._held[0].position
         return epoch, seq - 1
 
     def spill(self) -> None:
-        """Write all that nobody acknowledged, in order."""
+        """Write all unacknowledged records to disk, in order."""
         while self._held:
             self._write_first()
 
     def spill_late(self) -> None:
-        """Write what waits too long for its acknowledgement, and what came before it. Call it each second."""
+        """Write the records whose acknowledgement is overdue to disk. Call it every second."""
         late_ns = self._monotonic_ns() - AFTER_NS
         while self._held and self._held[0].since_ns <= late_ns:
             self._write_first()
 
     def settle(self, callback: Callable[[], None]) -> None:
-        """Call back once everything held so far is on disk or acknowledged."""
+        """Write out all buffered records, and call `callback` once they are on disk or acknowledged."""
         self.spill()
         if self._receipt is None:
             callback()
@@ -156,12 +156,12 @@ class Spool:
             self._receipt.on_commit(callback)
 
     def _write_first(self) -> None:
-        held = self._held.popleft()
-        batch = held.batch
-        if held.is_settled or batch is None:
+        record = self._held.popleft()
+        batch = record.batch
+        if record.is_settled or batch is None:
             return
-        del self._by_position[held.position]
-        self.bytes -= held.size
+        del self._by_position[record.position]
+        self.bytes -= record.size
         self.spilled += 1
-        self._receipt = self._append(batch, held.stream)
-        held.written(self._receipt)
+        self._receipt = self._append(batch, record.stream)
+        record.written(self._receipt)

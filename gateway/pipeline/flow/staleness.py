@@ -18,7 +18,7 @@ class Staleness:
     """The age limits of the polled layouts. Nothing is done for a scan that arrives."""
 
     def __init__(self, limits_ns: Mapping[Layout, int]) -> None:
-        """`limits_ns`: the age from which each layout is stale; at least `STALE_GRACE_NS`."""
+        """Initialise with the age at which each layout becomes stale, which is at least `STALE_GRACE_NS`."""
         self._limits_ns: Final = limits_ns
         self._next_ns = 0
 
@@ -50,7 +50,7 @@ def _stale_values(snapshot: Snapshot, oldest_ns: int) -> list[Batch]:
     # No source time: a value was good from its device time until it was last read.
     if isinstance(view.monotonic_ns, int):
         received = view.received_ns
-        whole = Batch(
+        full_batch = Batch(
             layout=view.layout,
             values=tuple(view.values),
             quality=stale[0] if stale.count(stale[0]) == count else stale,
@@ -60,7 +60,7 @@ def _stale_values(snapshot: Snapshot, oldest_ns: int) -> list[Batch]:
             native=view.native,
             cause=Cause.INTEGRITY,
         )
-        return [whole]
+        return [full_batch]
     batches = list(snapshot.told_again(columns))
     for batch in batches:
         batch.kind, batch.source_time_ns = Kind.EVENT, None

@@ -18,17 +18,17 @@ class StoredRecord(Protocol):
 
     @property
     def position(self) -> Position:
-        """Its (epoch, seq)."""
+        """The record's (epoch, seq)."""
         ...
 
     @property
     def stream(self) -> str:
-        """The stream it was recorded for."""
+        """The name of the stream that the record belongs to."""
         ...
 
     @property
     def batch(self) -> Batch:
-        """The values."""
+        """The record's batch of values."""
         ...
 
 
@@ -37,30 +37,33 @@ class Reader(Protocol):
 
     @property
     def position(self) -> Position:
-        """Everything up to here was read."""
+        """The position up to which all records have been read."""
         ...
 
     @property
     def is_at_end(self) -> bool:
-        """Whether the last `read` came to the end of what is committed."""
+        """Whether the last `read` reached the end of the committed records."""
         ...
 
     def read(self, max_bytes: int) -> Sequence[StoredRecord]:
-        """The next records; may be empty before the end too."""
+        """Return the next records. The result can be empty even before the end."""
         ...
 
     def close(self) -> None:
-        """Give files back."""
+        """Close the open files."""
         ...
 
 
 class StoredBacklog(msgspec.Struct):
-    """Sequence numbers restart with each run, so records of earlier runs have to be counted."""
+    """The backlog from earlier runs.
 
-    end: Position  # of the journal at that time
-    records: int = 0  # up to `end` that have not been handed out
-    dropped: int = 0  # the cursor's count of dropped records at that time
-    oldest_ns: int | None = None  # when the next of them was received; wall clock
+    Its records must be counted, because sequence numbers restart with each run.
+    """
+
+    end: Position  # end of the journal when the outbox was created
+    records: int = 0  # records up to `end` that have not been sent yet
+    dropped: int = 0  # the cursor's count of dropped records when the outbox was created
+    oldest_ns: int | None = None  # wall-clock time at which the oldest unsent record was received
 
 
 class BacklogCount:

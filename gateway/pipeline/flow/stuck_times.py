@@ -22,7 +22,7 @@ class StuckTimes:
         self._snapshot: Final = snapshot
         self._clock: Final = clock
         self._last: Final[dict[int, tuple[int, Value]]] = {}  # by column: an old time, the driver's value
-        self._stuck: Final[dict[int, int]] = {}  # by column: the time that no longer says anything
+        self._stuck: Final[dict[int, int]] = {}  # by column: the stuck timestamp
         self._proven: set[int] = set()  # the columns that the warning is about
         self._logged_ns: int | None = None
 

@@ -1,4 +1,4 @@
-"""Sends only a part of a backlog: evenly, with every event, and says how many values are missing."""
+"""Downsamples a backlog evenly during replay, keeping all events and counting the omitted values."""
 
 from __future__ import annotations
 
@@ -11,16 +11,19 @@ from gateway.core.quality import Quality
 
 
 class Thinning:
-    """Of one outbox. Of the scans of each layout one of `keep_one_of` goes."""
+    """The downsampling state of one outbox. One in `keep_one_of` scans of each layout is sent."""
 
     def __init__(self, keep_one_of: int) -> None:
         self.keep_one_of: Final = keep_one_of
         self._passed: Final[Counter[Layout]] = Counter()
         self._quality: Final[dict[Layout, Quality | tuple[Quality, ...]]] = {}
-        self._missing: Final[Counter[tuple[Layout, int]]] = Counter()  # by column
+        self._missing: Final[Counter[tuple[Layout, int]]] = Counter()  # omitted values, by layout and column
 
     def keeps(self, batch: Batch) -> bool:
-        """Whether it goes; then it says how many values of each tag are missing before it."""
+        """Return whether to send the batch.
+
+        If so, record in it how many values of each tag were omitted before it.
+        """
         layout = batch.layout
         columns = range(len(batch.values)) if batch.columns is None else batch.columns
         if batch.kind is not Kind.EVENT and self._quality.get(layout) == batch.quality:
@@ -31,6 +34,10 @@ class Thinning:
         self._quality[layout] = batch.quality
         missing = [self._missing.pop((layout, column), 0) for column in columns]
         if any(missing):
-            known = batch.missing if isinstance(batch.missing, tuple) else (batch.missing,) * len(missing)
-            batch.missing = tuple([more + before for more, before in zip(missing, known, strict=True)])
+            already_missing = (
+                batch.missing if isinstance(batch.missing, tuple) else (batch.missing,) * len(missing)
+            )
+            batch.missing = tuple(
+                [more + before for more, before in zip(missing, already_missing, strict=True)]
+            )
         return True

@@ -33,7 +33,7 @@ from gateway.pipeline.flow.stuck_times import StuckTimes
 
 BACKLOG_NS: Final = 60 * NS_PER_S  # buffered events follow a response, or each other, within this time
 QUIET_NS: Final = NS_PER_S // 2  # without a late value: the burst has ended
-SLOW_NS: Final = 45 * NS_PER_S  # outside a burst, a younger event is taken for a live one of a slow clock
+SLOW_NS: Final = 45 * NS_PER_S  # outside a burst, a younger event is treated as live, from a slow clock
 _NOT_READ: Final = q.COMM_LOST | q.NOT_YET_READ | q.NO_SUCH_ADDRESS | q.CONFIG_FAULT
 _MANUAL: Final = q.SUBSTITUTED | q.BLOCKED
 
@@ -60,9 +60,10 @@ class Timeline:
     def __init__(
         self, snapshot: Snapshot, clock: DeviceClock, *, is_always_current: bool, lost_ns: int
     ) -> None:
-        """`is_always_current`: as `CurrentValueLink.reports_current_values`.
+        """Initialise the timeline. `is_always_current` is `CurrentValueLink.reports_current_values`.
 
-        `lost_ns`: when the device was lost, if the gateway's previous run ended during that outage; else 0.
+        `lost_ns` is when the device was lost, if the gateway's previous run ended during that outage;
+        otherwise 0.
         """
         self._lost_ns: Final = lost_ns
         self.clock: Final = clock
@@ -81,10 +82,10 @@ class Timeline:
         self._is_read_due = False  # a response sorts before an event of a fast clock
         self._suspects: dict[int, _Suspect] = {}
         self._confirmed: dict[int, _Suspect] = {}  # suspects whose value a later response has repeated
-        self._has_new_suspects = False  # since the device was last asked
+        self._has_new_suspects = False  # since current values were last requested
         self._late_ns = 0  # monotonic: when the last suspect arrived
         self._older_ns = 0  # wall clock: when the last event was turned into history
-        self._set_back_ns = 0  # wall clock: device times that arrived before this say nothing about order
+        self._set_back_ns = 0  # wall clock: device times received before this are ignored for ordering
 
     def take(self, batch: Batch) -> list[Batch] | None:
         """Correct the times of a batch in place. Return the batches that replace it, if it must be split."""
@@ -100,16 +101,18 @@ class Timeline:
         return None
 
     def forget_order(self, wall_ns: int) -> None:
-        """Note that the device's clock was set back: its next timestamps are newer than all before."""
+        """Record that the device's clock was set back: its next timestamps count as newer than all earlier
+        ones.
+        """
         self._set_back_ns, self._newest_ns = wall_ns, 0
 
     def needs_reading(self, now_ns: int) -> bool:
-        """Return whether only the device can tell which value of some point is the current one."""
+        """Return whether the device must be read to determine the current value of some point."""
         is_unsure = self._has_new_suspects and bool(self._suspects) and now_ns - self._late_ns >= QUIET_NS
         return is_unsure or self._is_read_due
 
     def reading_requested(self) -> None:
-        """Note that the device was asked, so that the same events cause no second request."""
+        """Record that current values were requested, so that the same events cause no second request."""
         self._has_new_suspects = self._is_read_due = False
 
     def due(self, wall_ns: int, now_ns: int) -> Iterator[Batch]:
@@ -209,19 +212,21 @@ class Timeline:
         count, columns, qualities = len(batch.values), columns_of(batch), batch.quality_column()
         times, doubts = list(expanded(batch.source_time_ns, count)), list(expanded(batch.time_quality, count))
         is_event = batch.kind is Kind.EVENT and batch.cause is Cause.EVENT
-        known = {column: self._current(column) for column in columns}
-        if wrong := self._corrections.wrong:  # unchanged since a clock was corrected
+        currents = {column: self._current(column) for column in columns}
+        if wrong_times := self._corrections.wrong:  # unchanged since a clock was corrected
             times = [
-                None if at == wrong.get(column) else at for column, at in zip(columns, times, strict=True)
+                None if at == wrong_times.get(column) else at
+                for column, at in zip(columns, times, strict=True)
             ]
         if self._is_always_current:
             self.stuck.remove_from(times, batch)
-        self._estimate_offset(batch, times, known, is_event=is_event)
-        was_bad = {column for column, current in known.items() if current.quality & q.BAD}
+        self._estimate_offset(batch, times, currents, is_event=is_event)
+        was_bad = {column for column, current in currents.items() if current.quality & q.BAD}
         older: list[int] = []
-        displaced: dict[int, int] = {}  # by column: the first row that a wrong time takes out of the present
+        # by column: the first row whose wrong time would keep it from being current
+        displaced: dict[int, int] = {}
         for row, column in enumerate(columns):
-            time_ns, current = times[row], known[column]
+            time_ns, current = times[row], currents[column]
             if time_ns is not None:
                 is_trusted = not doubts[row] & q.CLOCK_NOT_SYNCHRONISED
                 if is_far_off := self._is_far_off(batch, column, time_ns, is_event=is_event):
@@ -244,12 +249,12 @@ class Timeline:
                 self._corrections.note_ahead([column], batch.received_ns)
             if qualities[row] and self._is_outage(qualities[row], has_time=time_ns is not None):
                 self._spend([column])
-            known[column] = _Current(times[row], batch.received_ns, qualities[row])
-            self._advance(column, known[column])
-        source, doubt = packed(times), packed(doubts)
-        is_unchanged = tuple(times) == expanded(batch.source_time_ns, count) and not doubt
+            currents[column] = _Current(times[row], batch.received_ns, qualities[row])
+            self._advance(column, currents[column])
+        source, time_quality = packed(times), packed(doubts)
+        is_unchanged = tuple(times) == expanded(batch.source_time_ns, count) and not time_quality
         self._checked = batch.source_time_ns if is_unchanged and not batch.quality else None
-        batch.source_time_ns, batch.time_quality = source, doubt
+        batch.source_time_ns, batch.time_quality = source, time_quality
         parts = split(batch, older, [*displaced.values()]) if older or displaced else None
         if self._is_always_current and (returned := was_bad & self._hidden.keys()):  # no backlog follows
             return [*(parts or [batch]), self._redated(batch, returned)]
@@ -273,7 +278,7 @@ class Timeline:
         )
 
     def _advance(self, column: int, current: _Current) -> None:
-        """Note the new current value of a point, for `_is_in_order`."""
+        """Record the new current value of a point, for `_is_in_order`."""
         source_ns, received_ns, quality = current
         if source_ns is None:
             self._note_dated([column], received_ns)
@@ -285,18 +290,20 @@ class Timeline:
                 self._newest_ns = max(self._newest_ns, min(source_ns, received_ns + OFFSET_MAX_NS))
 
     def _is_outage(self, quality: Quality, *, has_time: bool) -> bool:
-        """Return whether a quality says that the point was not read, rather than what its state is."""
+        """Return whether a quality means that the point could not be read, as opposed to describing its
+        state.
+        """
         if self._is_always_current:
             return bool(quality & (q.BAD | q.STALE))
         return not has_time and bool(quality & (_NOT_READ | q.STALE))
 
     def _estimate_offset(
-        self, batch: Batch, times: Sequence[int | None], known: dict[int, _Current], *, is_event: bool
+        self, batch: Batch, times: Sequence[int | None], currents: dict[int, _Current], *, is_event: bool
     ) -> None:
-        """Look for new values that claim to be from before the previous value of their point."""
-        found: tuple[int, int] | None = None
+        """Infer the clock offset from new values that are dated before the previous value of their point."""
+        newest_early: tuple[int, int] | None = None
         for column, time_ns in zip(columns_of(batch), times, strict=True):
-            source_ns, received_ns, quality = known[column]
+            source_ns, received_ns, quality = currents[column]
             if time_ns is None or time_ns == source_ns or time_ns == self._spent.get(column):
                 continue
             if not received_ns or quality & q.BAD:  # a first value can have any age
@@ -307,10 +314,12 @@ class Timeline:
                 is_early = time_ns + self._lag_ns < received_ns - OFFSET_MAX_NS or (
                     time_ns < source_ns and received_ns > self._set_back_ns
                 )
-            if is_early and (found is None or time_ns > found[0]):
-                found = time_ns, column
-        if found is not None and self.clock.keeps_pace(found[0] - batch.received_ns, batch.monotonic_ns):
-            self.clock.infer(batch.layout.points[found[1]].tag, found[0] - batch.received_ns)
+            if is_early and (newest_early is None or time_ns > newest_early[0]):
+                newest_early = time_ns, column
+        if newest_early is not None and self.clock.keeps_pace(
+            newest_early[0] - batch.received_ns, batch.monotonic_ns
+        ):
+            self.clock.infer(batch.layout.points[newest_early[1]].tag, newest_early[0] - batch.received_ns)
             self.forget_order(batch.received_ns - 1)
 
     @property
@@ -326,7 +335,8 @@ class Timeline:
             if not clock.is_settled:
                 clock.note_plausible(batch.layout.points[column].tag)
             return False
-        is_too_old = is_event and not self._is_always_current and offset_ns < -YEAR_NS  # for any buffer
+        # too old to come from any buffer
+        is_too_old = is_event and not self._is_always_current and offset_ns < -YEAR_NS
         if offset_ns > 0 or is_too_old:
             clock.note_wrong(batch.layout.points[column].tag, offset_ns)
         elif clock.inferred_ns >= -OFFSET_MAX_NS or not self._shares_lag(batch, column, time_ns):
@@ -342,7 +352,9 @@ class Timeline:
         return (has_lag and is_new) or self.clock.is_suspect(batch.layout.points[column].tag)
 
     def _is_older(self, batch: Batch, row: int, column: int, time_ns: int, current: _Current) -> bool:
-        """Return whether an event happened before the current value of its point, and note a suspect."""
+        """Return whether an event precedes the current value of its point, and record it as a suspect if it
+        may.
+        """
         if self._is_always_current:
             return False
         source_ns, received_ns, quality = current
@@ -361,8 +373,8 @@ class Timeline:
             self._suspects.pop(column, None)
             return False
         earlier = self._suspects.get(column)
-        shown = self._snapshot.values[column] if earlier is None else earlier.shown
-        self._suspects[column] = _Suspect(batch.values[row], time_ns - now_ns, shown)
+        previous_value = self._snapshot.values[column] if earlier is None else earlier.shown
+        self._suspects[column] = _Suspect(batch.values[row], time_ns - now_ns, previous_value)
         self._late_ns, self._has_new_suspects = batch.monotonic_ns, True
         if is_older:
             self._older_ns = now_ns
@@ -396,7 +408,7 @@ class Timeline:
         return time_ns
 
     def _settle(self, column: int, value: Value, *, is_response: bool) -> None:
-        """Note a value whose place in the order is certain."""
+        """Record a value whose position in the time order is certain."""
         self._hidden.pop(column, None)
         suspect = self._suspects.pop(column, None)
         if suspect is not None and is_response and suspect.value == value and value is not None:

@@ -1,8 +1,8 @@
 """The interfaces between an uplink and the gateway.
 
-`gateway/uplink/<kind>/plugin.py`, or a package with an entry point in the group `edge_gateway.uplinks`, has
-an `UplinkPlugin`. Its `compile_uplink` works out everything that needs no network, and returns a
-`CompiledUplink`. This makes the `Uplink`, which sends records from the journal.
+`gateway/uplink/<kind>/plugin.py`, or a package with an entry point in the group `edge_gateway.uplinks`,
+provides an `UplinkPlugin`. Its `compile_uplink` prepares everything that needs no network and returns a
+`CompiledUplink`. That creates the `Uplink`, which sends records from the journal.
 """
 
 from __future__ import annotations
@@ -45,41 +45,42 @@ IN_FLIGHT: Final = Bound(
 
 
 class Counters(msgspec.Struct):
-    """Counters since the start."""
+    """An uplink's message counters since startup."""
 
     published: int = 0
     acknowledged: int = 0
     own_acknowledged: int = 0
     quarantined: int = 0
-    sent_again: int = 0  # records whose connection was lost before the broker had certainly read them
+    sent_again: int = 0  # records resent because the connection was lost before delivery was certain
     replies_dropped: int = 0
     commands: int = 0
 
 
 class UplinkReport(msgspec.Struct, frozen=True, kw_only=True):
-    """Status of one uplink. Counters begin when it is made."""
+    """Status of one uplink. Counters start when the uplink is created."""
 
     state: LinkState  # UP: the receiver accepts records
-    address: str  # of the receiver
-    reason: str = ""  # why it is not up
-    refusal: str = ""  # the same, if the receiver answers but does not accept records
-    error: str = ""  # of the last attempt to connect
+    address: str  # address of the receiver
+    reason: str = ""  # why the uplink is not up
+    refusal: str = ""  # the reason if the receiver responds but does not accept records
+    error: str = ""  # error of the last connection attempt
     in_flight: int = 0  # sent and not acknowledged
     in_flight_max: int = 0
-    published: int = 0  # sent, including repetitions
+    published: int = 0  # sent, including retransmissions
     acknowledged: int = 0
-    own_acknowledged: int = 0  # of those, without values or documents: its status, replies, announcements
-    quarantined: int = 0  # messages that the receiver refused, or that could not be written
-    restrictions: str = ""  # subscriptions and own topics that the receiver refuses while it is up
+    # acknowledged messages without values or documents: status, replies, announcements
+    own_acknowledged: int = 0
+    quarantined: int = 0  # messages that the receiver rejected, or that could not be written
+    restrictions: str = ""  # subscriptions and internal topics that the receiver rejects while connected
     remark: str = ""  # shown while it is healthy, for example that delivery cannot be verified
     strays: int = 0  # acknowledgements of messages that were never sent
     connects: int = 0
     bytes_received: int = 0
     bytes_sent: int = 0
-    ip_bytes: int = 0  # whole IP packets, both ways; 0: not known
-    carries: float = 0.0  # bytes a second that the line takes, learned from acknowledgements; 0: not known
-    line_full_ns: int = 0  # how long the line was full, since the start
-    is_carries_exact: bool = False  # False: it is at least so much, because the line was never full
+    ip_bytes: int = 0  # size of the IP packets in both directions; 0 if unknown
+    carries: float = 0.0  # link capacity in bytes/s, estimated from acknowledgements; 0 if unknown
+    line_full_ns: int = 0  # total time that the network link has been saturated
+    is_carries_exact: bool = False  # False: `carries` is a lower bound, because the link was never saturated
 
     @property
     def is_up(self) -> bool:
@@ -89,7 +90,7 @@ class UplinkReport(msgspec.Struct, frozen=True, kw_only=True):
 
 @runtime_checkable
 class HasRemark(Protocol):
-    """A `CompiledUplink` that has something to say in `gateway check` which is not a problem."""
+    """A `CompiledUplink` that provides an informational note for `gateway check`."""
 
     def remark(self) -> str:
         """Return one sentence, or an empty string."""
@@ -110,9 +111,9 @@ Routes: TypeAlias = Callable[[str, Layout], Sequence[Route]]
 
 
 class UplinkFeed(msgspec.Struct, frozen=True, kw_only=True):
-    """What an uplink has to send from now on."""
+    """The records and publish rules that an uplink is configured to send."""
 
-    lanes: Sequence[Sequence[Outbox]]  # the most urgent first: for `DeliveryQueue.connect`
+    lanes: Sequence[Sequence[Outbox]]  # highest priority first; pass to `DeliveryQueue.connect`
     routes: Routes  # turns records into the topics and formats of the publish rules
     streams: Sequence[tuple[Stream, PublishRule | None]]  # everything that its rules report
     site: Site
@@ -120,14 +121,15 @@ class UplinkFeed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CommandMessage(msgspec.Struct, frozen=True, kw_only=True):
-    """A message on a topic for commands."""
+    """A message received on a command topic."""
 
     uplink: str
     topic: str
     payload: bytes
     arrival: Arrival  # what is known about the age of the message
     skipped_bytes: int = 0  # size of a payload that is too long for a command; otherwise 0
-    acknowledge: Callable[[], None]  # called when it is on disk or refused: the broker need not repeat it
+    # called once the command is on disk or rejected, so the broker need not resend it
+    acknowledge: Callable[[], None]
     reply: Callable[[bytes, bytes, int], None]  # (topic, payload, QoS of the rule)
 
 
@@ -139,11 +141,11 @@ class UplinkCommands(Protocol):
         ...
 
     def on_message(self, message: CommandMessage) -> None:
-        """Read the message by the rules in `commands`, and have the command executed."""
+        """Parse the message according to the rules in `commands`, and execute the command."""
         ...
 
     def offline_reason(self, device: str) -> str:
-        """As `CommandService.offline_reason`."""
+        """Return why a device is offline; see `CommandService.offline_reason`."""
         ...
 
     async def command(
@@ -157,20 +159,22 @@ class UplinkCommands(Protocol):
         arrival: Arrival = ...,
         policy: Policy = ...,
     ) -> CommandResult:
-        """As `CommandService.command`, for a message that a rule with this `policy` accepts."""
+        """Execute a command from a message that a rule with this `policy` accepts; see
+        `CommandService.command`.
+        """
         ...
 
-    async def refuse(self, refusal: Refusal, *, issuer: str) -> None:
+    async def refuse(self, rejection: Refusal, *, issuer: str) -> None:
         """Write an invalid or forbidden command to the audit file."""
         ...
 
     def flooded(self) -> None:
-        """Count a command that was refused without an audit line, because too many are in progress."""
+        """Count a command that was rejected without an audit record, because too many are in progress."""
         ...
 
 
 class UplinkPorts(msgspec.Struct, frozen=True, kw_only=True):
-    """What the gateway offers one uplink."""
+    """The services that the gateway provides to one uplink."""
 
     clock: Clock
     launch: Launch  # runs a coroutine once in a task of its own
@@ -179,12 +183,13 @@ class UplinkPorts(msgspec.Struct, frozen=True, kw_only=True):
     state: Path  # the state directory
     commands: UplinkCommands
     image: Callable[[], Image]  # the last values
-    position: Callable[[], Position]  # of the newest record; the image contains everything up to it
+    position: Callable[[], Position]  # position of the newest record; the image includes everything up to it
     status: Callable[[], Mapping[str, Any]]  # the content of the status topic
-    caught_up: Callable[[], bool]  # tells that the backlog was sent; False: try again later
+    caught_up: Callable[[], bool]  # signals that the backlog has been sent; if it returns False, retry later
     tell_again: Callable[[], None]  # publishes all values again, for a new subscriber
-    accept_document: Callable[[bytes, bytes], Awaitable[None]]  # (topic, payload): as `DocumentIntake.accept`
-    refused: RefusedStore | None = None  # keeps what the receiver refuses; a running gateway always has one
+    # (topic, payload); see `DocumentIntake.accept`
+    accept_document: Callable[[bytes, bytes], Awaitable[None]]
+    refused: RefusedStore | None = None  # stores rejected messages; always set in a running gateway
 
 
 @runtime_checkable
@@ -192,9 +197,9 @@ class TakesDocuments(Protocol):
     """An uplink that sends documents too, each as a message."""
 
     async def publish_document(self, topic: bytes, payload: bytes) -> str | None:
-        """Return None once the receiver has it, or the reason if it refuses it for good.
+        """Send a document. Return None once it is delivered, or the reason for a permanent rejection.
 
-        Raises `LinkError` if it is to be sent again later.
+        Raises `LinkError` if it should be retried later.
         """
         ...
 
@@ -221,11 +226,11 @@ class Uplink(Protocol):
         ...
 
     def report(self) -> UplinkReport:
-        """The current status, from memory."""
+        """Return the current status, without I/O."""
         ...
 
     def levels(self) -> tuple[Level, ...]:
-        """How full each queue and buffer is, with its limit."""
+        """Return the usage and limit of each queue and buffer."""
         ...
 
 
@@ -235,37 +240,43 @@ class CompiledUplink(Protocol):
 
     @property
     def made_from(self) -> tuple[object, ...]:
-        """Equal for two configurations of the same uplink with the same files: a reload leaves it running."""
+        """The inputs of the compilation: configuration and files.
+
+        A reload leaves the uplink running if they are equal.
+        """
         ...
 
     @property
     def problems(self) -> Sequence[Problem]:
-        """Errors of the configuration that the model cannot find."""
+        """Configuration errors that model validation cannot detect."""
         ...
 
     def make_uplink(self, ports: UplinkPorts) -> Uplink:
-        """Make the uplink. It opens nothing before `run`."""
+        """Create the uplink. It opens nothing before `run`."""
         ...
 
 
 @runtime_checkable
 class OwnMessages(Protocol):
-    """A compiled uplink that has topics and payloads of its own, and describes them for people."""
+    """A compiled uplink that defines its own topics and payloads, and can describe them to users."""
 
     def reports(self, site: Site, layouts: Sequence[Layout]) -> str:
-        """A line for `gateway plan`: what it announces, and the size."""
+        """Return a line for `gateway plan` that describes what the uplink announces, and its size."""
         ...
 
     def message(self, rule: PublishRule, batch: Batch) -> tuple[str, bytes]:
-        """For test cases of a site: the topic, and the content of the payload as JSON."""
+        """Return the topic and the payload as JSON, for a site's test cases."""
         ...
 
     def said_of(self, device: str, name: str, value: str, quality: Quality) -> tuple[str, str]:
-        """For `gateway explain`: topic, and the value as in a message. `name`: the tag's name there."""
+        """Return the topic and the value as they appear in a message, for `gateway explain`.
+
+        `name` is the tag's name in the message.
+        """
         ...
 
     def command_topic(self, device: str) -> str:
-        """The topic of commands for a device."""
+        """Return the topic on which commands for a device are received."""
         ...
 
 
@@ -279,9 +290,9 @@ class UplinkPlugin:
     contract: int = 0  # the `CONTRACT` for which it was written
 
     def model(self) -> type[UplinkModel] | None:
-        """The keys of the uplink."""
+        """Return the model of the uplink's configuration keys."""
         return None
 
     def uplink(self) -> CompileUplink | None:
-        """`compile_uplink`, see above."""
+        """Return the function that compiles the uplink; see `CompileUplink`."""
         return None

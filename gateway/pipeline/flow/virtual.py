@@ -1,7 +1,7 @@
-"""Tags that no device has: calculated from others whenever one of those is read, or with a scan class.
+"""Calculated tags, evaluated whenever one of their inputs is read, or on a scan class.
 
-A batch makes each tag that depends on it be calculated once, however many of its values are in it. What comes
-out is a batch like any other: shown, judged, journaled and published.
+A batch evaluates each dependent tag once, however many of the tag's inputs it contains. The results are
+ordinary batches: they update the image and are filtered, journaled and published.
 """
 
 from __future__ import annotations
@@ -23,34 +23,38 @@ if TYPE_CHECKING:
     from gateway.pipeline.flow.detectors import DetectorAtWork
 
 NEVER_READ: Final = BAD | NOT_YET_READ
-LOOK_EVERY_NS: Final = 1_000_000_000  # for values that nobody reads any more
-IN_TRANSIT_NS: Final = 1_000_000_000  # how long an event may be on its way without counting as late
-TOGETHER_SHARE: Final = 4  # tags are calculated alone where less than a quarter of them may have changed
+LOOK_EVERY_NS: Final = 1_000_000_000  # interval of the check for stale inputs
+IN_TRANSIT_NS: Final = 1_000_000_000  # an event delayed by up to this long does not count as late
+TOGETHER_SHARE: Final = 4  # tags are evaluated one by one if fewer than a quarter may have changed
 _STALE: Final = UNCERTAIN | STALE
 
 
 class VirtualTags:
-    """Remembers what its tags are made from. Pure: batches come in, batches come out."""
+    """Evaluates calculated tags and stores their inputs. It turns batches into batches and does no I/O."""
 
     def __init__(self, plan: VirtualPlan, *, now_ns: int, counts: Iterable[Count] = ()) -> None:
-        """`now_ns`: the monotonic time from which scan classes count. `counts`: of before a restart."""
-        self._counts = {one.tag: one for one in counts if "/" in one.tag}  # others are not of single tags
+        """Initialise the tags.
+
+        Scan classes start at the monotonic time `now_ns`; `counts` is the state before a restart.
+        """
+        # entries without a slash do not belong to a tag
+        self._counts = {count.tag: count for count in counts if "/" in count.tag}
         self.plan: Final = plan
         self._place: dict[str, int] = {}
-        names = [one.tag for point in plan.points for one in point.inputs]
+        names = [source.tag for point in plan.points for source in point.inputs]
         for name in (*names, *(point.shown.point.name for point in plan.points)):
             self._place.setdefault(name, len(self._place))
         count = len(self._place)
         self._values: list[Value] = [None] * count
         self._quality: list[Quality] = [NEVER_READ] * count
         self._source_ns: list[int | None] = [None] * count
-        self._our_time_ns = [0] * count  # of results that are dated by our clock; else 0
+        self._our_time_ns = [0] * count  # time of results that have the gateway's timestamp; otherwise 0
         self._time_quality: list[Quality] = [0] * count
-        self._has_times = False  # whether any device ever gave one
-        self._classes: dict[int, type | tuple[type, ...]] = {}  # of what devices give
+        self._has_times = False  # whether any device has ever supplied a timestamp
+        self._classes: dict[int, type | tuple[type, ...]] = {}  # expected Python types of the device values
         self._forced: dict[int, tuple[Value, Quality]] = {}
-        self._true: dict[int, tuple[Value, Quality]] = {}  # what these would be
-        self._set_anew: set[int] = set()  # what `force` changed and nothing followed yet
+        self._true: dict[int, tuple[Value, Quality]] = {}  # calculated values of overridden tags
+        self._set_anew: set[int] = set()  # slots changed by `force` and not yet propagated
         self._steps: dict[Source, Steps] = {}
         self._blocks: list[ResultBlock] = []
         self._tags = [
@@ -60,9 +64,9 @@ class VirtualTags:
             for point in plan.points
         ]
         for tag in self._tags:
-            kept = self._counts.get(tag.point.shown.point.name) if tag.detector is not None else None
-            if kept is not None and tag.detector is not None and kept.of == what(tag.point):
-                tag.detector.restore(str(kept.value))
+            saved = self._counts.get(tag.point.shown.point.name) if tag.detector is not None else None
+            if saved is not None and tag.detector is not None and saved.of == what(tag.point):
+                tag.detector.restore(str(saved.value))
         self._detectors = [(tag, tag.detector) for tag in self._tags if tag.detector is not None]
         self._arrange()
         self._due_ns: dict[str, int] = {
@@ -77,8 +81,8 @@ class VirtualTags:
             picks = [(column, self._place[point.name]) for column, point in enumerate(layout.points)
                      if point.name in self._place]  # fmt: skip
             self._steps[layout] = Steps(picks)
-            for column, place in picks:
-                self._classes[place] = CLASSES.get(layout.points[column].type, ())
+            for column, slot in picks:
+                self._classes[slot] = CLASSES.get(layout.points[column].type, ())
         for tag in self._tags:
             for source in tag.point.sources:
                 self._steps.setdefault(source, Steps(())).tags.append(tag)
@@ -102,45 +106,47 @@ class VirtualTags:
         for layout in self.plan.read:
             sources.update(dict.fromkeys(self._steps[layout].picks.values(), (layout,)))
         for tag in waiting:
-            for source in {one for slot in tag.slots for one in sources.get(slot, ())} - tag.point.sources:
+            for source in {
+                source for slot in tag.slots for source in sources.get(slot, ())
+            } - tag.point.sources:
                 self._steps[source].waiting.append(tag)
 
     def counts(self) -> list[Count]:
-        """What tags with a `prev` of their own say, to be kept; of those without a value yet as it was.
+        """Return the state to persist: the results of tags that use `prev`, and what detectors have learned.
 
-        And what detectors have learned.
+        A tag that has no value yet keeps its start value.
         """
-        found: list[Count] = []
+        counts: list[Count] = []
         for tag in self._tags:
             name = tag.point.shown.point.name
             if tag.detector is not None:
-                found.append(Count(name, what(tag.point), tag.detector.kept()))
+                counts.append(Count(name, what(tag.point), tag.detector.kept()))
             if "prev" in tag.point.names:
                 of = what(tag.point)
                 value = start_of(tag.point, self._counts) if tag.memory is None else tag.memory.result
                 if isinstance(value, bool | int | float | str):
-                    found.append(Count(name, of, value))
-        return found
+                    counts.append(Count(name, of, value))
+        return counts
 
     def adopt(self, other: VirtualTags | None, image: Image) -> None:
-        """After a reload: what is known of the tags, and what stays the same remembers."""
+        """After a reload, load the inputs from the image and copy the state of unchanged tags from `other`."""
         for layout in self.plan.read:
             steps = self._steps[layout]
             for reading in image.snapshot(layout).view().readings():
-                place = self._place.get(reading.point.name)
-                if place is not None:
-                    self._values[place], self._quality[place] = reading.value, of_value(reading.quality)
-                    self._source_ns[place] = reading.source_time_ns
+                slot = self._place.get(reading.point.name)
+                if slot is not None:
+                    self._values[slot], self._quality[slot] = reading.value, of_value(reading.quality)
+                    self._source_ns[slot] = reading.source_time_ns
                     self._has_times |= reading.source_time_ns is not None
                     steps.monotonic_ns = max(steps.monotonic_ns, reading.monotonic_ns)
         if other is not None:
             self._remember(other)
 
     def _remember(self, other: VirtualTags) -> None:
-        self._counts = {one.tag: one for one in other.counts()} | self._counts
-        known = {tag.point.shown.point.name: tag for tag in other._tags}
+        self._counts = {count.tag: count for count in other.counts()} | self._counts
+        previous_tags = {tag.point.shown.point.name: tag for tag in other._tags}
         for tag in self._tags:
-            before = known.get(tag.point.shown.point.name)
+            before = previous_tags.get(tag.point.shown.point.name)
             if before is not None and what(before.point) == what(tag.point):
                 tag.remember(before)
                 self._values[tag.place] = other._values[before.place]
@@ -155,7 +161,7 @@ class VirtualTags:
                 block.is_known = blocks[block.layout].is_known
 
     def begin(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
-        """After `adopt`: what can be said at once of tags that are new, or stand among others now."""
+        """Yield initial results for tags that are new or have moved to another layout. Call it after `adopt`."""
         moment = UpdateContext(received_ns, monotonic_ns)
         for tag in self._tags:
             if tag.is_new and tag.is_fixed:
@@ -165,29 +171,29 @@ class VirtualTags:
                 yield batch
 
     def force(self, values: Mapping[str, tuple[Value, Quality]]) -> None:
-        """Calculated tags, by device/tag, that people set: others are made from these values.
+        """Set the operator overrides of calculated tags, by device/tag. Dependent tags use these values.
 
-        The tags themselves go on in the batches: whoever shows them puts the values in place. `follow` says
-        what changes with it.
+        Batches still carry the calculated values; the caller substitutes the overrides. `follow` yields the
+        resulting changes.
         """
         true, self._forced, self._true = self._true, {}, {}
         for tag in self._tags:
-            shown = (self._values[tag.place], self._quality[tag.place])
-            now = true.get(tag.place, shown)
+            current = (self._values[tag.place], self._quality[tag.place])
+            now = true.get(tag.place, current)
             forced = values.get(tag.point.shown.point.name)
             if forced is not None:
                 self._forced[tag.place], self._true[tag.place] = forced, now
             self._values[tag.place], self._quality[tag.place] = forced or now
             tag.is_new = True
-            if shown != (forced or now):
+            if current != (forced or now):
                 self._set_anew.add(tag.place)
 
     def follow(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
-        """After `force`: what is made of the tags that show something else now."""
-        set_anew, self._set_anew = self._set_anew, set()
-        if set_anew:
+        """Yield the recalculated tags that depend on overrides which `force` has changed."""
+        overridden, self._set_anew = self._set_anew, set()
+        if overridden:
             moment = UpdateContext(received_ns, monotonic_ns, Cause.EVENT, Kind.EVENT)
-            yield from self._propagate(set(set_anew), moment, unreported=set_anew)
+            yield from self._propagate(set(overridden), moment, unreported=overridden)
 
     def _propagate(
         self, changed: set[int], moment: UpdateContext, *, unreported: Collection[int] = ()
@@ -205,10 +211,10 @@ class VirtualTags:
             if (batch := self._batch(block, reported, moment)) is not None:
                 yield batch
 
-    # What happens
+    # Batch and timer handlers
 
     def after(self, batch: Batch) -> Iterator[Batch]:
-        """What changes with a batch, which is whole now: the results it brings about."""
+        """Process a complete batch, and yield the calculated results that it causes."""
         steps = self._steps.get(batch.layout)
         if steps is None:
             return
@@ -225,19 +231,22 @@ class VirtualTags:
         rows: list[tuple[int, int]] = []
         seen: set[int] = set()
         for row, column in enumerate(batch.columns):
-            place = steps.picks.get(column)
-            if place is None:
+            slot = steps.picks.get(column)
+            if slot is None:
                 continue
-            if place in seen:  # the next event of the same point: what comes of this one must not be skipped
+            if slot in seen:  # a second event of the same point: evaluate the first so that it is not skipped
                 yield from self._calculate(steps, self._take(batch, rows), moment)
                 rows, seen = [], set()
-            rows.append((row, place))
-            seen.add(place)
+            rows.append((row, slot))
+            seen.add(slot)
         if rows:
             yield from self._calculate(steps, self._take(batch, rows), moment)
 
     def due(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
-        """Scan classes whose time has come, and tags whose values grew old: to be called at `deadline_ns`."""
+        """Yield the results of due scan classes and of tags whose inputs became stale.
+
+        Call it at `deadline_ns`.
+        """
         moment = UpdateContext(received_ns, monotonic_ns)
         for name, due_ns in self._due_ns.items():
             if due_ns <= monotonic_ns:
@@ -255,13 +264,13 @@ class VirtualTags:
             yield from self._repeat_held(received_ns, monotonic_ns)
 
     def _repeat_held(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
-        """Let time pass for the detectors of devices that report only changes."""
+        """Advance the detectors of devices that report only changes, and yield the changed results."""
         changed: set[int] = set()
         for tag, detector in self._detectors:
-            judged = detector.repeat(received_ns, monotonic_ns)
-            if judged is None:
+            outcome = detector.repeat(received_ns, monotonic_ns)
+            if outcome is None:
                 continue
-            score, quality = judged
+            score, quality = outcome
             result = (None, quality) if score is None else tag.point.shown.fitted(score, quality)
             self._store(tag, *result, changed)
             if tag.place in changed:  # the device has no timestamp for this result
@@ -272,13 +281,13 @@ class VirtualTags:
             yield from self._propagate(changed, moment)
 
     def deadline_ns(self) -> int:
-        """When `due` has something to do, by the monotonic clock."""
+        """Return the monotonic time at which `due` must next be called."""
         return min([self._look_ns, *self._due_ns.values()])
 
-    # Inside
+    # Internals
 
     def _take(self, batch: Batch, rows: Iterable[tuple[int, int]]) -> set[int]:
-        """Note (row, place) of a batch; the places where value or quality are new."""
+        """Store the given (row, slot) pairs of a batch, and return the slots whose value or quality changed."""
         values, quality, sources, doubts = (
             self._values,
             batch.quality,
@@ -286,23 +295,23 @@ class VirtualTags:
             batch.time_quality,
         )
         changed = set()
-        for row, place in rows:
+        for row, slot in rows:
             value = batch.values[row]
-            own = of_value(quality[row] if isinstance(quality, tuple) else quality)
-            if value != values[place] or own != self._quality[place]:
-                if not own & BAD and not isinstance(value, self._classes[place]):
-                    value, own = None, worst(own, BAD | INVALID)
-                values[place], self._quality[place] = value, own
-                changed.add(place)
+            row_quality = of_value(quality[row] if isinstance(quality, tuple) else quality)
+            if value != values[slot] or row_quality != self._quality[slot]:
+                if not row_quality & BAD and not isinstance(value, self._classes[slot]):
+                    value, row_quality = None, worst(row_quality, BAD | INVALID)
+                values[slot], self._quality[slot] = value, row_quality
+                changed.add(slot)
             if self._has_times:
-                self._source_ns[place] = sources[row] if isinstance(sources, tuple) else sources
-                self._time_quality[place] = doubts[row] if isinstance(doubts, tuple) else doubts
+                self._source_ns[slot] = sources[row] if isinstance(sources, tuple) else sources
+                self._time_quality[slot] = doubts[row] if isinstance(doubts, tuple) else doubts
         return changed
 
-    def _age(self, places: Collection[int]) -> set[int]:
-        fresh = {place for place in places if not self._quality[place] & BAD}
-        for place in fresh:
-            self._quality[place] = worst(self._quality[place], _STALE)
+    def _age(self, slots: Collection[int]) -> set[int]:
+        fresh = {slot for slot in slots if not self._quality[slot] & BAD}
+        for slot in fresh:
+            self._quality[slot] = worst(self._quality[slot], _STALE)
         return fresh
 
     def _calculate(self, steps: Steps, changed: set[int], moment: UpdateContext) -> Iterator[Batch]:
@@ -326,7 +335,7 @@ class VirtualTags:
                 yield batch
 
     def _renew(self, tags: Iterable[CalculatedTag], changed: set[int], moment: UpdateContext) -> None:
-        """Calculate those that may be different now; `changed` grows with those that are."""
+        """Recalculate the tags that may have changed, and add those that did to `changed`."""
         values, qualities = self._values, self._quality
         for tag in tags:
             # A detector must not count an unchanged value again because another point had an event.
@@ -339,12 +348,12 @@ class VirtualTags:
             tag.is_new = False
             if tag.place in self._forced:
                 self._store(tag, value, quality, changed)
-            elif value != values[tag.place] or quality != qualities[tag.place]:  # `_store`, without the call
+            elif value != values[tag.place] or quality != qualities[tag.place]:  # `_store`, inlined for speed
                 values[tag.place], qualities[tag.place] = value, quality
                 changed.add(tag.place)
 
     def _store(self, tag: CalculatedTag, value: Value, quality: Quality, changed: set[int]) -> None:
-        """Store a result, and add its place to `changed` if it differs from the last one."""
+        """Store a result, and add its slot to `changed` if it differs from the previous one."""
         if tag.place in self._forced:
             if self._true.get(tag.place) != (value, quality):
                 self._true[tag.place] = value, quality
@@ -355,46 +364,46 @@ class VirtualTags:
             changed.add(tag.place)
 
     def _calculate_together(self, quick: CombinedTags, changed: set[int]) -> bool:
-        """Whether that was possible, and worth it."""
+        """Evaluate the tags on the fast path if that is possible and worthwhile, and return whether it was."""
         values, qualities = self._values, self._quality
         if len(changed) * TOGETHER_SHARE < len(quick.tags) or self._forced:
             return False
         if any([qualities[slot] for slot in quick.inputs]):  # noqa: C419 - a generator costs twice as much
             return False
-        made = quick.all.results(values)
-        if made is None:
+        results = quick.all.results(values)
+        if results is None:
             return False
-        for tag, place, value in zip(quick.tags, quick.places, made, strict=True):
+        for tag, slot, value in zip(quick.tags, quick.places, results, strict=True):
             tag.is_new = False
-            if value != values[place] or qualities[place]:
-                values[place], qualities[place] = value, 0
-                changed.add(place)
+            if value != values[slot] or qualities[slot]:
+                values[slot], qualities[slot] = value, 0
+                changed.add(slot)
         return True
 
     def _date(self, tag: CalculatedTag) -> None:
-        """The newest of the devices' times, where each of its tags has one: none is made up."""
+        """Set a tag's source time to the newest device time of its inputs, or to None if any input has none."""
         times = [None if slot in self._forced else self._source_ns[slot] for slot in tag.slots]
-        known = [time for time in times if time is not None]
-        newest_ns = max(known) if known and len(known) == len(times) else None
+        device_times = [time for time in times if time is not None]
+        newest_ns = max(device_times) if device_times and len(device_times) == len(times) else None
         if tag.has_scanned_dt and not tag.keeps_device_time(newest_ns):
             self._source_ns[tag.place], self._time_quality[tag.place] = None, 0
             return
-        # An event that was on its way would date this result before the one that it replaces.
+        # An event that was in transit would date this result before the one that it replaces.
         if newest_ns is not None and 0 < self._our_time_ns[tag.place] - newest_ns <= IN_TRANSIT_NS:
             newest_ns = None
         self._source_ns[tag.place] = newest_ns
-        doubt = 0
+        time_quality = 0
         for slot in tag.slots:
-            doubt = worst(doubt, self._time_quality[slot])
-        self._time_quality[tag.place] = doubt
+            time_quality = worst(time_quality, self._time_quality[slot])
+        self._time_quality[tag.place] = time_quality
 
     def _result(self, tag: CalculatedTag, moment: UpdateContext) -> tuple[Value, Quality]:
         values, qualities = self._values, self._quality
         if tag.point.redundant is not None:
-            made, quality = tag.point.redundant.result(
+            result, quality = tag.point.redundant.result(
                 [values[slot] for slot in tag.slots], [qualities[slot] for slot in tag.slots]
             )
-            return (made, quality) if quality & BAD else tag.point.shown.fitted(made, quality)
+            return (result, quality) if quality & BAD else tag.point.shown.fitted(result, quality)
         quality = 0
         for slot in tag.slots:
             if qualities[slot]:
@@ -417,7 +426,7 @@ class VirtualTags:
         quality: Quality,
         moment: UpdateContext,
     ) -> tuple[Value, Quality]:
-        """From good values alone: it would learn the others."""
+        """Run a tag's detector. Only good inputs are passed to it, so that it does not learn from others."""
         if quality:
             detector.interrupt()
             return None, worst(quality, BAD)
@@ -444,29 +453,29 @@ class VirtualTags:
         return tag.memory.update(sample, quality)
 
     def _batch(self, block: ResultBlock, changed: set[int], moment: UpdateContext) -> Batch | None:
-        places: Sequence[int] = block.places
+        slots: Sequence[int] = block.places
         columns = None
         if moment.kind is Kind.EVENT:
-            columns = tuple([column for column, place in enumerate(block.places) if place in changed])
+            columns = tuple([column for column, slot in enumerate(block.places) if slot in changed])
             if not columns:
                 return None
-            places = [block.places[column] for column in columns]
+            slots = [block.places[column] for column in columns]
         true = self._true
-        quality = tuple([true[place][1] if place in true else self._quality[place] for place in places])
+        quality = tuple([true[slot][1] if slot in true else self._quality[slot] for slot in slots])
         if not block.is_known:
-            if all(one & NOT_YET_READ for one in quality):
-                return None  # nobody expects more of what was not read since start
+            if all(tag_quality & NOT_YET_READ for tag_quality in quality):
+                return None  # nothing has been read since startup, so there is nothing to report
             block.is_known = True
-        if columns is not None or block.latest is None or not changed.isdisjoint(places):
-            values = tuple([true[place][0] if place in true else self._values[place] for place in places])
+        if columns is not None or block.latest is None or not changed.isdisjoint(slots):
+            values = tuple([true[slot][0] if slot in true else self._values[slot] for slot in slots])
             block.latest = values if columns is None else None
         else:
             values = block.latest  # the same object, so that the next comparison is one of identity
         times: tuple[int | None, ...] | None = None
         doubts: tuple[Quality, ...] | int = 0
         if self._has_times:
-            times = tuple([self._source_ns[place] for place in places])
-            doubts = tuple([self._time_quality[place] for place in places])
+            times = tuple([self._source_ns[slot] for slot in slots])
+            doubts = tuple([self._time_quality[slot] for slot in slots])
         return Batch(
             layout=block.layout,
             values=values,
@@ -482,12 +491,12 @@ class VirtualTags:
 
 
 def _is_same(before: Batch | None, now: Batch) -> bool:
-    """Whether nothing is to be noted of a batch but that it came."""
+    """Return whether a batch repeats the previous values and qualities, and neither has device times."""
     if before is None or now.source_time_ns is not None or before.source_time_ns is not None:
         return False
     return before.values == now.values and before.quality == now.quality
 
 
 def _next_ns(now_ns: int, every_ns: int) -> int:
-    """The next time on the grid of a period: late is late, and nothing is made up for."""
+    """Return the next multiple of the period after `now_ns`. Missed periods are skipped."""
     return (now_ns // every_ns + 1) * every_ns

@@ -75,13 +75,13 @@ class Memory:
                 return None, worst(quality, BAD | NOT_YET_READ)
         elif sample.is_held and self._accumulates and self.sample.is_held and not self._is_rate():
             seconds = 0.0 if self._accumulate_held(sample) else seconds
-        value, judged = self._evaluate(sample, sample.values, seconds, quality)
-        if not judged & BAD:
+        value, result_quality = self._evaluate(sample, sample.values, seconds, quality)
+        if not result_quality & BAD:
             self.result = value
         elif not self._accumulates:
-            return value, judged
+            return value, result_quality
         self.sample, self._is_interrupted = sample, bool(quality & STALE)
-        return value, judged
+        return value, result_quality
 
     def advance(self, sample: Sample, quality: Quality) -> None:
         """Account for a change of the inputs between two scans of an accumulator.
@@ -92,8 +92,8 @@ class Memory:
         if quality & (BAD | STALE):
             self._is_interrupted = self._is_interrupted or self._accumulate_held(sample)
         elif sample.is_held or self._is_interrupted:
-            unchanged, judged = self._evaluate(sample, sample.values, 0.0, 0)
-            is_integral = not judged & BAD and unchanged == self.result
+            unchanged, result_quality = self._evaluate(sample, sample.values, 0.0, 0)
+            is_integral = not result_quality & BAD and unchanged == self.result
             if is_integral and (self._is_interrupted or self._accumulate_held(sample)):
                 self.sample, self._is_interrupted = sample, False
 

@@ -1,4 +1,4 @@
-"""The parts of calculated tags at work: what each remembers, and what is calculated together."""
+"""Runtime state of calculated tags, and the groups in which they are evaluated."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from gateway.pipeline.flow.virtual_plan import VirtualPoint
 if TYPE_CHECKING:
     from gateway.pipeline.flow.detectors import DetectorAtWork
 
-TOGETHER_MIN: Final = 8  # tags for which one function is worth making
+TOGETHER_MIN: Final = 8  # minimum number of tags for which a combined function is compiled
 
 
 class UpdateContext(msgspec.Struct):
-    """When and why something is calculated."""
+    """The time and cause of a recalculation."""
 
     received_ns: int
     monotonic_ns: int
@@ -35,7 +35,7 @@ class UpdateContext(msgspec.Struct):
 
 
 class CalculatedTag:
-    """One calculated tag at work."""
+    """The runtime state of one calculated tag."""
 
     __slots__ = (
         "_is_rate",
@@ -57,10 +57,10 @@ class CalculatedTag:
         self.place = place
         self.slots = slots
         with_class = [isinstance(source, str) for source in point.sources]
-        self.is_timed = all(with_class)  # calculated with scan classes alone
-        # Whether it is the same as long as its tags are, and is told of each change.
+        self.is_timed = all(with_class)  # evaluated only on scan classes
+        # Whether the result depends only on the current inputs, and is recalculated on each change.
         self.is_fixed = not (any(with_class) or point.remembers)
-        self.is_plain = self.is_fixed and point.redundant is None  # made of good values alone
+        self.is_plain = self.is_fixed and point.redundant is None  # has a result only if no input is bad
         self.has_scanned_dt = any(with_class) and "dt" in point.names
         self._is_rate = (
             self.has_scanned_dt
@@ -68,11 +68,11 @@ class CalculatedTag:
             and not is_time_a_factor(point.shown.expression.tree)
         )
         self._scanned_ns: int | None = None  # the device time of its inputs at the last calculation
-        self.is_new = True  # to be calculated whether its tags changed or not
+        self.is_new = True  # must be evaluated even if no input has changed
         self.memory: Memory | None = None
         self.detector: DetectorAtWork | None = None
         if point.detector is not None:
-            from gateway.pipeline.flow.detectors import DetectorAtWork  # for sites that have them
+            from gateway.pipeline.flow.detectors import DetectorAtWork  # imported only when used
 
             self.detector = DetectorAtWork(point.detector)
 
@@ -103,7 +103,7 @@ class CalculatedTag:
             self.detector.interrupt()
 
     def remember(self, before: CalculatedTag) -> None:
-        """As the same tag did before a reload, which may have brought more tags for its pattern."""
+        """Copy the state of the same tag from before a reload, after which its pattern may match more inputs."""
         if self.detector is not None and before.detector is not None:
             self.detector.adopt(before.detector)
         memory, point = before.memory, self.point
@@ -122,34 +122,35 @@ class ResultBlock:
         self.layout = layout
         self.places = places
         self.latest: tuple[Value, ...] | None = None
-        self.is_known = False  # whether there was ever more to say than "not yet read"
+        self.is_known = False  # whether any result other than "not yet read" has been published
 
 
 class Steps:
-    """What one source makes happen."""
+    """The tags and result blocks to update when one source (a layout or scan class) triggers."""
 
     __slots__ = ("blocks", "is_stale", "latest", "monotonic_ns", "picks", "quick", "rest", "tags", "waiting")
 
     def __init__(self, picks: Iterable[tuple[int, int]]) -> None:
-        self.picks = dict(picks)  # column → place
-        self.latest: Batch | None = None  # whole, as it is in the places
+        self.picks = dict(picks)  # maps a layout column to its value slot
+        self.latest: Batch | None = None  # the last complete batch, while the slots still match it
         self.quick: CombinedTags | None = None
-        self.rest: list[CalculatedTag] = []  # those that are not calculated together
+        self.rest: list[CalculatedTag] = []  # tags that are not on the fast path
         self.tags: list[CalculatedTag] = []
-        self.waiting: list[CalculatedTag] = []  # accumulators of a scan class whose inputs it changes
+        # accumulators on a scan class whose inputs this source changes
+        self.waiting: list[CalculatedTag] = []
         self.blocks: list[ResultBlock] = []
-        self.monotonic_ns = 0  # when it was last read
+        self.monotonic_ns = 0  # when the source was last read
         self.is_stale = False
 
     def put_together(self, alone: list[CalculatedTag]) -> None:
-        """`alone`: those of its tags that are made of devices' values only, and look at nothing else."""
+        """Set up the fast path. `alone` lists the tags that depend only on current device values."""
         together = set(alone) if len(alone) >= TOGETHER_MIN else set[CalculatedTag]()
         self.quick = CombinedTags(alone) if together else None
         self.rest = [tag for tag in self.tags if tag not in together]
 
 
 class CombinedTags:
-    """The tags that are made of devices' values alone and look at nothing else: one function for all."""
+    """Tags that depend only on current device values, compiled into one function."""
 
     __slots__ = ("all", "inputs", "places", "tags")
 

@@ -1,4 +1,4 @@
-"""What calculated tags are made from, and in which order: compiled by `app`, carried out by `virtual`."""
+"""The inputs and evaluation order of calculated tags. `app` compiles the plan and `virtual` executes it."""
 
 from __future__ import annotations
 
@@ -16,35 +16,37 @@ if TYPE_CHECKING:  # a site without detectors does not load them
     from gateway.pipeline.flow.detection import Setting
 
 Source: TypeAlias = Layout | str
-"""What makes tags be calculated: a batch of a layout, or a scan class."""
+"""A trigger of calculated tags: a batch of a layout, or the name of a scan class."""
 
 
 class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
-    """One calculated tag. `sources` are all that change it, directly or through other calculated tags."""
+    """One calculated tag. `sources` are its triggers, direct or through other calculated tags."""
 
     shown: TagExpression
-    names: tuple[str, ...]  # prev, dt, now: what it uses besides tags
+    names: tuple[str, ...]  # the special variables that it uses: prev, dt, now
     inputs: tuple[Input, ...]
-    redundant: RedundancyRule | None = None  # its tags are sensors of one thing
-    detector: Setting | None = None  # it judges what the expression gives
-    start: Value = None  # what `prev` is at first
+    redundant: RedundancyRule | None = None  # set if the inputs are redundant sensors
+    detector: Setting | None = None  # detector that is applied to the expression's result
+    start: Value = None  # initial value of `prev`
     sources: frozenset[Source]
 
     @property
     def remembers(self) -> bool:
-        """Whether its result depends on more than what its tags are now."""
+        """Whether the result depends on more than the current values of the inputs."""
         return bool(self.names) or self.looks_back or self.detector is not None
 
     @property
     def looks_back(self) -> bool:
-        """Whether it has no result before its tags were read twice."""
-        return any(one.is_before for one in self.inputs) or ("dt" in self.names and "prev" not in self.names)
+        """Whether the inputs must be read twice before there is a result."""
+        return any(source.is_before for source in self.inputs) or (
+            "dt" in self.names and "prev" not in self.names
+        )
 
 
 class VirtualPlan(msgspec.Struct, frozen=True):
-    """All calculated tags, each behind those it needs, and their layouts: one for each device and source."""
+    """All calculated tags in dependency order, and their layouts: one for each device and source."""
 
     points: tuple[VirtualPoint, ...] = ()
     layouts: tuple[Layout, ...] = ()
-    read: tuple[Layout, ...] = ()  # of devices, which they are made from
-    every_ns: Mapping[str, int] = {}  # of each scan class
+    read: tuple[Layout, ...] = ()  # the device layouts that provide the inputs
+    every_ns: Mapping[str, int] = {}  # period of each scan class

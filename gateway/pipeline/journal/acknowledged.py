@@ -1,4 +1,4 @@
-"""What of a lane one reader has acknowledged: everything up to a low mark, and some ranges above it."""
+"""The acknowledged part of a lane for one reader: everything up to a low mark, and some ranges above it."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from typing import Final, TypeAlias
 from gateway.disk.record import Position
 
 Range: TypeAlias = tuple[Position, Position]
-"""(after, upto]: the first is not part of it, the second is."""
+"""A half-open range of positions, (after, upto]."""
 
 RANGES_MAX: Final = 256
-"""Ranges kept above the low mark; the highest is forgotten beyond it and will be delivered again."""
+"""Maximum number of ranges above the low mark. Beyond it, the highest is discarded and delivered again."""
 
 
 class Acknowledged:
@@ -23,7 +23,7 @@ class Acknowledged:
         self, low: Position, ranges: tuple[Range, ...] = (), *, ranges_max: int = RANGES_MAX
     ) -> None:
         self.low = low
-        self.forgotten = 0  # ranges given up: they become duplicates
+        self.forgotten = 0  # number of discarded ranges, which cause duplicates
         self._ranges: list[Range] = []
         self._ranges_max = ranges_max
         for after, upto in ranges:
@@ -31,11 +31,11 @@ class Acknowledged:
 
     @property
     def ranges(self) -> tuple[Range, ...]:
-        """A snapshot, lowest first."""
+        """A snapshot of the acknowledged ranges, in ascending order."""
         return tuple(self._ranges)
 
     def add(self, after: Position, upto: Position) -> None:
-        """Everything in (after, upto] is acknowledged."""
+        """Mark everything in (after, upto] as acknowledged."""
         if upto <= self.low or upto <= after:
             return
         if after > self.low:
@@ -46,7 +46,7 @@ class Acknowledged:
             self._absorb()
 
     def raise_to(self, position: Position) -> None:
-        """Everything up to `position` counts as acknowledged."""
+        """Mark everything up to `position` as acknowledged."""
         self.add(self.low, position)
 
     def __contains__(self, position: Position) -> bool:
@@ -61,8 +61,9 @@ class Acknowledged:
 
     def _insert(self, after: Position, upto: Position) -> None:
         ranges = self._ranges
-        first = bisect_left(ranges, after, key=lambda item: item[1])  # the first that reaches `after`
-        last = bisect_right(ranges, upto, key=lambda item: item[0])  # behind the last that `upto` reaches
+        first = bisect_left(ranges, after, key=lambda item: item[1])  # the first range that reaches `after`
+        # one past the last range that `upto` reaches
+        last = bisect_right(ranges, upto, key=lambda item: item[0])
         if first < last:
             after = min(after, ranges[first][0])
             upto = max(upto, ranges[last - 1][1])
@@ -73,6 +74,6 @@ class Acknowledged:
 
 
 def covers(ranges: list[Range] | tuple[Range, ...], position: Position) -> bool:
-    """Whether one of the sorted, disjoint ranges has `position` in it."""
+    """Return whether one of the sorted, disjoint ranges contains `position`."""
     index = bisect_left(ranges, position, key=lambda item: item[1])
     return index < len(ranges) and ranges[index][0] < position

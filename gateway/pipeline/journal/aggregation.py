@@ -1,4 +1,4 @@
-"""One lane's share in aggregates: what held when the time began, and what was recorded from then on."""
+"""Feeds aggregates from one lane: the values in effect at the start of the query, and those recorded later."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from gateway.pipeline.journal.lane_scan import LaneScan, Part
 from gateway.pipeline.journal.parts import Known, before, spanning
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
 
-LOOK_BACK_BYTES_MAX: Final = 64 << 20  # read to find what held at the beginning; beyond it, that is not known
+LOOK_BACK_BYTES_MAX: Final = 64 << 20  # limit of the search for initial values; beyond it they are unknown
 
 Item: TypeAlias = list[Sample] | Gap
 
 
 class LaneAggregation:
-    """One pass over one lane for one page.
+    """One pass over one lane, for one page of an aggregate query.
 
-    What held at its beginning is looked for backwards. Points that never said anything would make each page
-    read everything before it: so each notes what holds where the next page begins.
+    Initial values are found by searching backwards. Points that were never recorded would make every page
+    read all earlier data, so each pass caches the values in effect at the start of the next page.
     """
 
     def __init__(
@@ -48,7 +48,11 @@ class LaneAggregation:
         own_ns: Mapping[str, tuple[int, int]] = MappingProxyType({}),
         continues: bool = True,
     ) -> None:
-        """`upto_ns`: the end of the last page; `names`: all points asked for; others: as in `Question`."""
+        """Initialise the pass.
+
+        `upto_ns` is the end of the last page and `names` are all requested points. See `Question` for the
+        other arguments.
+        """
         self._lane = lane
         self._scan = scan
         self._known = known
@@ -61,24 +65,26 @@ class LaneAggregation:
         self._continues = continues
         self._parts = spanning(known, spans.from_ns, spans.to_ns)
         self._ahead = spanning(known, spans.to_ns, upto_ns) if spans.to_ns < upto_ns else []
-        self._lows: tuple[list[Position], list[int]] | None = None  # of chunks: position before, lowest time
-        self._last: dict[str, Sample] | None = None  # what holds, as long as it is noted
-        self._carried: dict[str, list[Sample]] = {}  # by point
+        # for each chunk: the position before it, and its lowest time
+        self._lows: tuple[list[Position], list[int]] | None = None
+        # current value of each point, while tracked for the next page
+        self._last: dict[str, Sample] | None = None
+        self._carried: dict[str, list[Sample]] = {}  # earlier samples that counters continue from, by point
 
     def feed(self, tracks: dict[str, Track]) -> Generator[None, None, None]:
-        """Give the tracks what the lane has of the spans."""
+        """Feed the lane's samples within the spans to the tracks."""
         spans, runs = self._spans, self._runs
-        own: dict[str, Track] = {}
+        lane_tracks: dict[str, Track] = {}
         epoch = first_epoch(runs, spans.from_ns)
         yield from self._find_carried(tracks)
-        held = [] if epoch is None else (yield from self._look_back(epoch))
-        for sample in held:
+        initial = [] if epoch is None else (yield from self._look_back(epoch))
+        for sample in initial:
             track = tracks.setdefault(sample.point.name, self._track(sample.point))
-            own[sample.point.name] = track
+            lane_tracks[sample.point.name] = track
             track.start(sample)
             track.since_ns = LONG_AGO_NS
         if epoch is not None:
-            self._begin_note(held)
+            self._begin_note(initial)
         distinct = Distinct()
         for item in read_parts(self._scan, self._parts, spans.to_ns):
             if item is None:
@@ -87,38 +93,40 @@ class LaneAggregation:
             if self._last is not None:
                 self._follow(item, epoch or 0)
             if isinstance(item, Gap):
-                for track in own.values():
+                for track in lane_tracks.values():
                     track.hold_until(item.from_ns)
                 continue
             for row in distinct.take(item):
                 if isinstance(row, Gap):
                     continue
                 name = row.point.name
-                known = tracks.get(name)
-                if known is None:
-                    known = tracks[name] = self._track(row.point)
-                    known.since_ns = self._low_ns(row.key[:2])
-                elif name not in own:
-                    known.since_ns = min(known.since_ns, self._low_ns(row.key[:2]))
-                own[name] = known
-                if known.held is not None and known.held.key[0] != row.key[0]:
-                    known.hold_until(last_sign(known.held, runs))
-                known.take(row)
+                point_track = tracks.get(name)
+                if point_track is None:
+                    point_track = tracks[name] = self._track(row.point)
+                    point_track.since_ns = self._low_ns(row.key[:2])
+                elif name not in lane_tracks:
+                    point_track.since_ns = min(point_track.since_ns, self._low_ns(row.key[:2]))
+                lane_tracks[name] = point_track
+                if point_track.held is not None and point_track.held.key[0] != row.key[0]:
+                    point_track.hold_until(last_sign(point_track.held, runs))
+                point_track.take(row)
         if self._last is not None and self._parts:
             self._note(self._parts[-1], epoch or 0)
-        yield from self._look_ahead(own)
+        yield from self._look_ahead(lane_tracks)
 
     def _look_ahead(self, tracks: Mapping[str, Track]) -> Generator[None, None, None]:
         """Read the chunk after the spans if a pause precedes it: the clock may have skipped that time."""
         to_ns, waiting = self._spans.to_ns, dict(tracks)
         chunks = [
-            (segment, places, at) for segment, places in self._known for at in range(len(places.chunks))
+            (segment, segment_index, at)
+            for segment, segment_index in self._known
+            for at in range(len(segment_index.chunks))
         ]
         highest_ns = LONG_AGO_NS
-        for segment, places, at in chunks:
-            chunk = places.chunks[at]
+        for segment, segment_index, at in chunks:
+            chunk = segment_index.chunks[at]
             if chunk.low_ns >= to_ns and highest_ns + STEP_NS < chunk.low_ns and highest_ns < to_ns:
-                for item in self._scan.read(Part(segment, places, at, at + 1)):
+                for item in self._scan.read(Part(segment, segment_index, at, at + 1)):
                     for sample in item if isinstance(item, list) else ():
                         track = waiting.pop(sample.point.name, None)
                         if track is not None and track.held is not None and track.held.key < sample.key:
@@ -153,7 +161,10 @@ class LaneAggregation:
         return track
 
     def _low_ns(self, position: Position) -> int:
-        """The lowest time in the chunk of a record and those behind: who asks for earlier ones reads none."""
+        """Return the lowest time in a record's chunk and all later chunks.
+
+        A query that ends earlier reads none of them.
+        """
         if self._lows is None:
             chunks = [chunk for part in self._parts for chunk in part.places.chunks[part.first : part.last]]
             lows = list(itertools.accumulate((chunk.low_ns for chunk in reversed(chunks)), min))
@@ -161,15 +172,15 @@ class LaneAggregation:
         afters, lowest = self._lows
         return lowest[max(0, bisect_left(afters, position) - 1)]
 
-    # What holds where the next page begins
+    # Caching the initial values of the next page
 
-    def _begin_note(self, held: Iterable[Sample]) -> None:
-        """Only where that is behind the beginning of this pass: what holds there was found just now."""
+    def _begin_note(self, initial: Iterable[Sample]) -> None:
+        """Start tracking values for the next page, unless it starts in the same chunk as this pass."""
         if self._parts and (not self._ahead or _place(self._ahead[0]) > _place(self._parts[0])):
-            self._last = {sample.point.name: sample for sample in held}
+            self._last = {sample.point.name: sample for sample in initial}
 
     def _follow(self, item: Item, epoch: int) -> None:
-        if isinstance(item, Gap):  # what was lost may have been later: the next page looks for itself
+        if isinstance(item, Gap):  # the lost data may be newer, so the next page must search itself
             if item.why is GapReason.DAMAGED:
                 self._last = None
             return
@@ -191,61 +202,61 @@ class LaneAggregation:
         return Held(epoch, self._names, self._scan.boots, tuple(samples))
 
     def _look_back(self, epoch: int) -> Generator[None, None, list[Sample]]:
-        """What each point said last before the first part, in runs from `epoch` on."""
+        """Return the last sample of each point before the first part, from the runs since `epoch`."""
         scan, from_ns, names = self._scan, self._spans.from_ns, self._names
-        found: dict[str, Sample] = {}
-        settled: set[str] = set()  # what our own clock dated: nothing before it can hold any more
+        latest: dict[str, Sample] = {}
+        resolved: set[str] = set()  # points with a gateway timestamp, for which no earlier record matters
         nearest: Part | None = None
         limit = scan.bytes_read + LOOK_BACK_BYTES_MAX
         for part, high_ns in before(self._known, self._parts, from_ns):
             nearest = nearest or part
-            if names <= {name for name in found if name in settled or found[name].time_ns >= high_ns}:
+            if names <= {name for name in latest if name in resolved or latest[name].time_ns >= high_ns}:
                 break
-            noted = self._findings.held(self._lane, part, self._held(epoch, ()))
-            if noted is not None:
-                _add_older(found, settled, noted)
+            cached = self._findings.held(self._lane, part, self._held(epoch, ()))
+            if cached is not None:
+                _add_older(latest, resolved, cached)
                 break
             last: dict[str, Sample] = {}
-            own: set[str] = set()
+            gateway_timed: set[str] = set()
             is_whole = True
-            for item in scan.read(part, without=settled):
+            for item in scan.read(part, without=resolved):
                 if item is None:
                     yield
                 elif isinstance(item, Gap):
-                    last.clear()  # what was lost may have been later
+                    last.clear()  # the lost data may be newer
                     is_whole = False
                 else:
-                    own |= _hold(last, (sample for sample in item if sample.key[0] >= epoch))
+                    gateway_timed |= _hold(last, (sample for sample in item if sample.key[0] >= epoch))
             if scan.end(from_ns) is not None:
                 last.clear()
                 is_whole = False
-            _add_older(found, settled, last.values())
-            settled |= own
+            _add_older(latest, resolved, last.values())
+            resolved |= gateway_timed
             if not is_whole or part.chunk.after[0] < epoch or scan.bytes_read >= limit:
                 break
         if nearest is not None:
-            self._findings.note_held(self._lane, nearest, self._held(epoch, found.values()))
-        return list(found.values())
+            self._findings.note_held(self._lane, nearest, self._held(epoch, latest.values()))
+        return list(latest.values())
 
 
 def read_parts(scan: LaneScan, parts: list[Part], end_ns: int) -> Iterator[Item | None]:
-    """Everything wanted of them; None where others may have their turn."""
+    """Yield the requested samples and gaps of the parts, and None where other queries may run."""
     for part in parts:
         yield from scan.read(part)
     if (gap := scan.end(end_ns)) is not None:
         yield gap
 
 
-def around(known: Known, from_ns: int, to_ns: int) -> list[tuple[Segment, SegmentIndex]]:
-    """Segments in which points of the time are defined, that before it included."""
-    parts = spanning(known, from_ns, to_ns)
-    first = next(before(known, parts, from_ns), None)
-    own = ([] if first is None else [first[0]]) + parts
-    return list({part.segment.index: (part.segment, part.places) for part in own}.values())
+def around(segments: Known, from_ns: int, to_ns: int) -> list[tuple[Segment, SegmentIndex]]:
+    """Return the segments that define the points of a time range, including the segment before it."""
+    parts = spanning(segments, from_ns, to_ns)
+    first = next(before(segments, parts, from_ns), None)
+    relevant = ([] if first is None else [first[0]]) + parts
+    return list({part.segment.index: (part.segment, part.places) for part in relevant}.values())
 
 
 def last_sign(sample: Sample, runs: Mapping[int, Run]) -> int:
-    """Until when the run went on that a value is from."""
+    """Return the last known time of the run that recorded a sample."""
     run = runs.get(sample.key[0])
     return sample.time_ns if run is None else run.last_ns
 
@@ -255,31 +266,34 @@ def _place(part: Part) -> tuple[int, int]:
 
 
 def first_epoch(runs: Mapping[int, Run], time_ns: int) -> int | None:
-    """The first run that went on after `time_ns`: what was said in those before holds no more."""
+    """Return the epoch of the first run that lasted beyond `time_ns`.
+
+    Values of earlier runs have expired by then.
+    """
     return next((run.epoch for run in runs.values() if run.last_ns > time_ns), None)
 
 
-def _add_older(found: dict[str, Sample], settled: set[str], older: Iterable[Sample]) -> None:
-    """What held before what was found: it still does where that came late."""
+def _add_older(latest: dict[str, Sample], resolved: set[str], older: Iterable[Sample]) -> None:
+    """Merge older samples into the result. One replaces an existing sample only if that was a late event."""
     for sample in older:
         name = sample.point.name
-        known = found.get(name)
-        if known is None or (name not in settled and _is_late(sample, known)):
-            found[name] = sample
+        current = latest.get(name)
+        if current is None or (name not in resolved and _is_late(sample, current)):
+            latest[name] = sample
 
 
 def _hold(last: dict[str, Sample], samples: Iterable[Sample]) -> set[str]:
-    """Which value holds after these; the names of those that our own clock dated."""
-    own: set[str] = set()
+    """Update `last` with the samples, and return the names of the points that had a gateway timestamp."""
+    gateway_timed: set[str] = set()
     for sample in samples:
         name = sample.point.name
-        held = last.get(name)
-        if held is None or not _is_late(held, sample):
+        current = last.get(name)
+        if current is None or not _is_late(current, sample):
             last[name] = sample
         if not sample.is_device_time:
-            own.add(name)
-    return own
+            gateway_timed.add(name)
+    return gateway_timed
 
 
-def _is_late(held: Sample, sample: Sample) -> bool:
-    return held.key[0] == sample.key[0] and is_late(held, sample)
+def _is_late(current: Sample, sample: Sample) -> bool:
+    return current.key[0] == sample.key[0] and is_late(current, sample)

@@ -1,7 +1,7 @@
-"""When the machine was switched on, and what its running time was by a clock that could be trusted.
+"""Tracks the machine's boots, to correct timestamps that were recorded before the clock was set.
 
-A machine without a battery starts in the wrong year. What was recorded before its clock was set can be dated
-later: each record has the running time of its boot, and a boot is anchored once the clock is synchronised.
+A machine without a clock battery starts in the wrong year. Each record has the monotonic time of its boot,
+and the boot is anchored to the wall clock once that is synchronised, so the record can be dated afterwards.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, DATED_LATER, SPAN_START
 
 # Limit (Journal): Boots for which the journal can correct timestamps.
 # Beyond: Values of older boots are no longer corrected.
-BOOTS_MAX: Final = 64  # kept; what was recorded in older ones is no longer dated
+BOOTS_MAX: Final = 64  # records of older boots are no longer corrected
 
 
 class Boot(msgspec.Struct, array_like=True, frozen=True):
-    """One boot: the epochs of the journal in it, and its anchor; `wall_ns` 0 while it has none."""
+    """One boot: its journal epochs and its clock anchor. `wall_ns` is 0 until it is anchored."""
 
     boot_id: str
     first_epoch: int
@@ -30,15 +30,15 @@ class Boot(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Boots:
-    """`merge`, `begin` and `anchor` are for the owner's thread, `date` for any."""
+    """The known boots. `merge`, `begin` and `anchor` must run on the owner's thread; `date` is thread-safe."""
 
     def __init__(self) -> None:
         self.known: tuple[Boot, ...] = ()  # oldest first
 
-    def merge(self, found: Iterable[Boot]) -> None:
-        """What a log says of earlier boots."""
+    def merge(self, recorded: Iterable[Boot]) -> None:
+        """Add the earlier boots that are recorded in a log."""
         boots = {boot.boot_id: boot for boot in self.known}
-        for boot in found:
+        for boot in recorded:
             other = boots.get(boot.boot_id, boot)
             anchored = other if other.wall_ns else boot
             boots[boot.boot_id] = msgspec.structs.replace(
@@ -49,15 +49,15 @@ class Boots:
         self.known = tuple(sorted(boots.values(), key=lambda boot: boot.first_epoch))[-BOOTS_MAX:]
 
     def begin(self, boot_id: str, epoch: int) -> None:
-        """An epoch begins in this boot."""
+        """Record that an epoch starts in this boot."""
         self.merge([Boot(boot_id, epoch, epoch)])
 
     def is_anchored(self, boot_id: str) -> bool:
-        """Whether what was recorded in it can be dated."""
+        """Return whether the boot has a clock anchor, so that its records can be dated."""
         return any(boot.boot_id == boot_id and boot.wall_ns for boot in self.known)
 
     def anchor(self, boot_id: str, *, monotonic_ns: int, wall_ns: int) -> None:
-        """The clock is synchronised: this is what time it is. The first one counts."""
+        """Anchor a boot to the synchronised wall clock. Only the first anchor is kept."""
         self.known = tuple(
             msgspec.structs.replace(boot, monotonic_ns=monotonic_ns, wall_ns=wall_ns)
             if boot.boot_id == boot_id and not boot.wall_ns
@@ -66,12 +66,18 @@ class Boots:
         )
 
     def started_ns(self, epoch: int) -> int | None:
-        """When the boot of an epoch began, by the synchronised clock; None where that is not known."""
-        boot = next((one for one in self.known if one.first_epoch <= epoch <= one.last_epoch), None)
+        """Return the wall-clock start time of an epoch's boot, or None if it is unknown."""
+        boot = next(
+            (candidate for candidate in self.known if candidate.first_epoch <= epoch <= candidate.last_epoch),
+            None,
+        )
         return None if boot is None or not boot.wall_ns else boot.wall_ns - boot.monotonic_ns
 
     def date(self, batch: Batch) -> None:
-        """Say when a batch was received whose time could not be trusted then; `received_ns` stays."""
+        """Set `dated_ns` of a batch that was received before the clock was synchronised.
+
+        `received_ns` is unchanged.
+        """
         quality = batch.time_quality
         if not batch.monotonic_ns or batch.dated_ns is not None:
             return
@@ -79,8 +85,8 @@ class Boots:
         if isinstance(quality, tuple):
             times = source if isinstance(source, tuple) else (source,) * len(quality)
             doubtful = [
-                time is None and bool(one & CLOCK_NOT_SYNCHRONISED)
-                for one, time in zip(quality, times, strict=True)
+                time is None and bool(row_quality & CLOCK_NOT_SYNCHRONISED)
+                for row_quality, time in zip(quality, times, strict=True)
             ]
             if not any(doubtful):
                 return
@@ -92,10 +98,12 @@ class Boots:
         batch.dated_ns = started_ns + batch.monotonic_ns
         if isinstance(quality, tuple):
             pairs = zip(quality, doubtful, strict=True)
-            batch.time_quality = tuple([_dated(one) if is_doubtful else one for one, is_doubtful in pairs])
+            batch.time_quality = tuple(
+                [_dated(row_quality) if is_doubtful else row_quality for row_quality, is_doubtful in pairs]
+            )
         else:
             batch.time_quality = _dated(quality)
-            if source is not None:  # the beginning of a span, by our clock
+            if source is not None:  # the start of a span, by the gateway's clock
                 by_ns = batch.dated_ns - batch.received_ns
                 if isinstance(source, int):
                     batch.source_time_ns = source + by_ns

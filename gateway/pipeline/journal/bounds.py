@@ -1,4 +1,4 @@
-"""How long the backlog of a cursor is, how old, and what of it is beyond its bounds."""
+"""Computes the size and age of a cursor's backlog, and the part that exceeds its limits."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Arrivals:
         self._samples: list[tuple[Position, int]] = []  # the end of the lane, and the running time
 
     def add(self, end: Position, elapsed_ns: int, *, low: Position) -> None:
-        """Record the end of the lane, and forget what every cursor has passed (up to `low`)."""
+        """Record the end of the lane, and discard the samples up to `low`, which every cursor has passed."""
         samples = self._samples
         if not samples or samples[-1][0] < end:
             samples.append((end, elapsed_ns))
@@ -39,7 +39,7 @@ class Arrivals:
 
 
 class Extent(msgspec.Struct, frozen=True):
-    """One lane now: its marks, its bytes and the last position in it."""
+    """The current state of a lane: its marks, its size in bytes and its last position."""
 
     marks: Marks
     offset: int
@@ -48,11 +48,11 @@ class Extent(msgspec.Struct, frozen=True):
     arrivals: Arrivals
 
     def lag_bytes(self, cursor: Cursor) -> int:
-        """Bytes from its low mark to the end; too high by at most the distance of two marks."""
+        """Return the bytes from the cursor's low mark to the end, overestimated by at most one mark interval."""
         return 0 if cursor.low >= self.end else self.offset - self.marks.before(cursor.low).offset
 
     def oldest_age_ns(self, cursor: Cursor) -> int:
-        """Running time since the oldest thing it still has to deliver, never too much."""
+        """Return the age of the cursor's oldest undelivered record in running time, never overestimated."""
         if cursor.low >= self.end:
             return 0
         mark = self.marks.after(cursor.low)
@@ -64,22 +64,26 @@ class Extent(msgspec.Struct, frozen=True):
         return self.elapsed_ns - min(time_ns for time_ns in times_ns if time_ns is not None)
 
     def is_at_bound(self, cursor: Cursor, *, was_over: bool) -> bool:
-        """Once over, it must fall a tenth below, so that readers do not stop and go with every batch."""
+        """Return whether the backlog exceeds its size or age limit.
+
+        Once over, the size must fall 10% below the limit, so that polling does not stop and start with every
+        batch.
+        """
         bytes_max = cursor.max_bytes * 9 // 10 if was_over else cursor.max_bytes
         return self.lag_bytes(cursor) > bytes_max or self.oldest_age_ns(cursor) > cursor.keep_ns
 
     def excess(self, cursor: Cursor) -> Mark | None:
-        """The last mark that is beyond a bound for certain, None where none is."""
+        """Return the last mark that is certainly beyond the size or age limit, or None if there is none."""
         old = self.marks.until_elapsed(self.elapsed_ns - cursor.keep_ns)
-        far = self.marks.until_offset(self.offset - cursor.max_bytes)
-        target = max(filter(None, (old, far)), key=lambda mark: mark.position, default=None)
+        oversize = self.marks.until_offset(self.offset - cursor.max_bytes)
+        target = max(filter(None, (old, oversize)), key=lambda mark: mark.position, default=None)
         return target if target is not None and target.position > cursor.low else None
 
     def look_at(self, cursor: Cursor, *, is_thinning_ready: bool) -> int:
-        """The offset of the lane from which on something may have to be done about it."""
+        """Return the lane offset at which the cursor's size limit must next be checked."""
         if cursor.full is OverflowPolicy.BLOCK:
             return self.marks.before(cursor.low).offset + cursor.max_bytes + 1
         if cursor.full is OverflowPolicy.THIN and is_thinning_ready:
             return self.marks.before(cursor.low).offset + int(cursor.max_bytes * ABOVE) + 1
-        behind = self.marks.after(cursor.low)
-        return (self.offset if behind is None else behind.offset) + cursor.max_bytes
+        next_mark = self.marks.after(cursor.low)
+        return (self.offset if next_mark is None else next_mark.offset) + cursor.max_bytes

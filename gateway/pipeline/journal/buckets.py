@@ -26,17 +26,17 @@ from gateway.pipeline.journal.span_summary import Summary, is_outage, is_usable,
 __all__ = ["LONG_AGO_NS", "STEP_NS", "Bucket", "Spans", "Track", "is_late"]
 
 LONG_AGO_NS: Final = -(1 << 63)
-STEP_NS: Final = NS_PER_S  # wall clock and running time apart by more: the clock was set
+STEP_NS: Final = NS_PER_S  # a larger gap between wall clock and monotonic time means that the clock was set
 
 
-def is_late(held: Sample, sample: Sample) -> bool:
-    """Return whether a device's event is older than the value that holds.
+def is_late(current: Sample, sample: Sample) -> bool:
+    """Return whether a device's event is older than the current value.
 
-    A value with a time in the future makes nothing late: that device's clock was wrong.
+    A current value dated in the future makes no event late, because the device's clock was wrong.
     """
-    if not (sample.is_device_time and sample.time_ns < held.time_ns):
+    if not (sample.is_device_time and sample.time_ns < current.time_ns):
         return False
-    return held.time_ns <= held.received_ns + STEP_NS
+    return current.time_ns <= current.received_ns + STEP_NS
 
 
 class _Outage(msgspec.Struct):
@@ -51,7 +51,7 @@ class _Outage(msgspec.Struct):
 
     @property
     def last_until_ns(self) -> int:
-        """Until when `last` holds, as far as is known."""
+        """The time until which `last` is known to be valid."""
         return self.end_ns if self.is_filled and self.end_ns is not None else self.start_ns
 
     def contains(self, time_ns: int) -> bool:
@@ -61,7 +61,7 @@ class _Outage(msgspec.Struct):
 
 
 class Track:
-    """One point through the spans, fed in the order of recording."""
+    """Accumulates the aggregates of one point over the spans. Samples are added in recording order."""
 
     def __init__(
         self,
@@ -72,10 +72,13 @@ class Track:
         summary: type[Summary] = Summary,
         continues: bool = True,
     ) -> None:
-        """`summary`: a subclass can collect more. `continues`: counters start from earlier values."""
+        """Initialise the track.
+
+        `summary` can be a subclass that collects more. With `continues`, counters start from earlier values.
+        """
         self.point = point
-        self.held: Sample | None = None  # what holds from its time on
-        self.since_ns = LONG_AGO_NS  # pages that end before it say nothing of the point
+        self.held: Sample | None = None  # the current sample, valid from its timestamp on
+        self.since_ns = LONG_AGO_NS  # pages that end before this time omit the point
         self._spans: Final = spans
         self._summary: Final = summary
         self._functions: Final = _functions(tuple(functions))
@@ -83,15 +86,16 @@ class Track:
         self._continues: Final = continues and self._carries
         self._outage = _Outage()
         self._earlier: dict[int, Summary] = {}  # by span: up to the end of `_outage`
-        self._later: dict[int, Summary] = {}  # after it
+        self._later: dict[int, Summary] = {}  # by span: after the end of `_outage`
         self._span = 0, 0, 0  # index, start and end of the span that was used last
-        self._before: list[State] = [None] * len(self._functions)  # of values before the first span
+        # function states from values before the first span
+        self._before: list[State] = [None] * len(self._functions)
         self._covered: set[int] = set()  # spans at whose start a good value still held, if `_carries`
         self._carried: tuple[int, list[State]] | None = None  # cache: states before a span
 
     @property
     def is_known(self) -> bool:
-        """Whether anything is known of any span, or carried into the first."""
+        """Whether any span has data, or a state is carried into the first span."""
         last, spans = self._outage.last, self._spans
         until_ns = min(self._outage.last_until_ns, spans.to_ns)
         if last is not None and is_usable(last) and max(last.time_ns, spans.from_ns) < until_ns:
@@ -108,47 +112,53 @@ class Track:
                 self._before[index] = joined(function, self._before[index], state)
 
     def start(self, sample: Sample) -> None:
-        """Set the value that was recorded last before those that follow."""
+        """Set the initial value: the last one recorded before the samples that will be added."""
         self.held = sample
         if not is_outage(sample.quality):
             self._outage.end_ns = sample.time_ns
 
     def take(self, sample: Sample) -> None:
         """Add the next value of the run. End the previous run with `hold_until` first."""
-        held, outage, is_lost = self.held, self._outage, is_outage(sample.quality)
+        current, outage, is_lost = self.held, self._outage, is_outage(sample.quality)
         self._carried = None
-        if held is not None and is_late(held, sample):
+        if current is not None and is_late(current, sample):
             if sample.is_stored and not is_lost and outage.contains(sample.time_ns):
                 self._fill(sample)
             else:
                 self._record(self._later, sample, is_late=True)
             return
-        if held is None or outage.end_ns is None:
+        if current is None or outage.end_ns is None:
             outage.end_ns = None if is_lost else sample.time_ns
         else:
-            # With `missing`, other values held in between and are not known.
-            end_ns = held.time_ns if sample.missing else _end_ns(held, sample)
+            # With `missing`, the values in between were dropped and are unknown.
+            end_ns = current.time_ns if sample.missing else _end_ns(current, sample)
             if is_lost:
-                self._interrupt(held, end_ns)
+                self._interrupt(current, end_ns)
             else:
-                self._hold(self._later, held, end_ns, sample)
+                self._hold(self._later, current, end_ns, sample)
         self._record(self._later, sample, is_late=False)
         self.held = sample
 
     def hold_until(self, end_ns: int) -> None:
-        """End the value that holds. Nothing is known from then until the next value."""
+        """End the current value at `end_ns`. The point is unknown from then until the next sample."""
         if self.held is not None and self._outage.end_ns is not None:
             self._interrupt(self.held, end_ns)
         self.held = self._carried = None
 
     def look_ahead(self, sample: Sample) -> None:
-        """End the value that holds if the next one, beyond the spans, shows that the clock was set."""
-        held = self.held
-        if held is not None and held.key[0] == sample.key[0] and _end_ns(held, sample) < sample.time_ns:
-            self.hold_until(_end_ns(held, sample))
+        """End the current value if the next sample, beyond the spans, shows that the clock was set."""
+        current = self.held
+        if (
+            current is not None
+            and current.key[0] == sample.key[0]
+            and _end_ns(current, sample) < sample.time_ns
+        ):
+            self.hold_until(_end_ns(current, sample))
 
     def so_far(self, until_ns: int) -> Bucket:
-        """Return the first span as if the value that holds ended then. The track does not change."""
+        """Return the first span's aggregates as if the current value ended at `until_ns`, without changing
+        the track.
+        """
         bucket = self._bucket(0, self.summary(0, until_ns))
         self._carried = None
         return bucket
@@ -158,19 +168,19 @@ class Track:
         return self._bucket(index, self.summary(index))
 
     def summary(self, index: int, until_ns: int | None = None) -> Summary:
-        """Return what is known of one span. `until_ns`: as for `so_far`."""
+        """Return the summary of one span. With `until_ns`, the current value counts up to that time."""
         start_ns, end_ns = self._spans.bounds(index)
-        whole = self._summary(self._functions)
+        combined = self._summary(self._functions)
         if index in self._earlier:
-            whole.join(self._earlier[index])
+            combined.join(self._earlier[index])
         last = self._outage.last
         if last is not None:
-            _hold_within(whole, last, start_ns, min(end_ns, self._outage.last_until_ns))
+            _hold_within(combined, last, start_ns, min(end_ns, self._outage.last_until_ns))
         if index in self._later:
-            whole.join(self._later[index])
+            combined.join(self._later[index])
         if until_ns is not None and self.held is not None:
-            _hold_within(whole, self.held, start_ns, min(end_ns, until_ns))
-        return whole
+            _hold_within(combined, self.held, start_ns, min(end_ns, until_ns))
+        return combined
 
     def _bucket(self, index: int, summary: Summary) -> Bucket:
         start_ns, end_ns = self._spans.bounds(index)
@@ -214,7 +224,7 @@ class Track:
             for function, older, state in zip(self._functions, before, summary.states, strict=True)
         ]
 
-    def _interrupt(self, held: Sample, at_ns: int) -> None:
+    def _interrupt(self, current: Sample, at_ns: int) -> None:
         """Start a new outage. The previous one can no longer be filled."""
         outage = self._outage
         if outage.last is not None:
@@ -222,7 +232,7 @@ class Track:
         for index, summary in self._later.items():
             if self._earlier.setdefault(index, summary) is not summary:
                 self._earlier[index].join(summary)
-        self._later, self._outage = {}, _Outage(held, at_ns)
+        self._later, self._outage = {}, _Outage(current, at_ns)
 
     def _fill(self, sample: Sample) -> None:
         outage = self._outage
@@ -249,22 +259,22 @@ class Track:
             self._summary_at(summaries, sample.time_ns).record(sample, is_late=is_late)
 
     def _hold(
-        self, summaries: dict[int, Summary], held: Sample, until_ns: int, following: Sample | None = None
+        self, summaries: dict[int, Summary], current: Sample, until_ns: int, following: Sample | None = None
     ) -> None:
         spans = self._spans
         if following is not None and following.time_ns != until_ns:
             following = None
-        start_ns, end_ns = max(held.time_ns, spans.from_ns), min(until_ns, spans.to_ns)
-        if self._carries and is_usable(held):
-            self._cover(held.time_ns, min(until_ns - (following is None), spans.to_ns))
+        start_ns, end_ns = max(current.time_ns, spans.from_ns), min(until_ns, spans.to_ns)
+        if self._carries and is_usable(current):
+            self._cover(current.time_ns, min(until_ns - (following is None), spans.to_ns))
         while start_ns < end_ns:
             summary = self._summary_at(summaries, start_ns)
             upto_ns = min(end_ns, self._span[2])
-            summary.hold(held, start_ns, upto_ns, following)
+            summary.hold(current, start_ns, upto_ns, following)
             start_ns = upto_ns
 
     def _cover(self, after_ns: int, until_ns: int) -> None:
-        """Note the spans that start in (after_ns, until_ns]."""
+        """Mark the spans that start in (after_ns, until_ns] as covered by a good value."""
         spans = self._spans
         if after_ns < until_ns >= spans.from_ns and not self._span[1] <= after_ns <= until_ns < self._span[2]:
             first = 0 if after_ns < spans.from_ns else spans.index(min(after_ns, spans.to_ns)) + 1
@@ -277,10 +287,10 @@ def _hold_within(summary: Summary, sample: Sample, start_ns: int, end_ns: int) -
         summary.hold(sample, start_ns, end_ns, None)
 
 
-def _end_ns(held: Sample, sample: Sample) -> int:
-    """Return until when a value held, by the clock as it was then."""
-    if held.monotonic_ns and sample.monotonic_ns and not (held.is_device_time or sample.is_device_time):
-        end_ns = held.time_ns + sample.monotonic_ns - held.monotonic_ns
+def _end_ns(current: Sample, sample: Sample) -> int:
+    """Return when a value ended, according to the clock as it was set when the value was recorded."""
+    if current.monotonic_ns and sample.monotonic_ns and not (current.is_device_time or sample.is_device_time):
+        end_ns = current.time_ns + sample.monotonic_ns - current.monotonic_ns
         if abs(end_ns - sample.time_ns) > STEP_NS:
             return end_ns
     return sample.time_ns
@@ -288,5 +298,5 @@ def _end_ns(held: Sample, sample: Sample) -> int:
 
 @lru_cache(maxsize=16)
 def _functions(names: tuple[str, ...]) -> tuple[Function, ...]:
-    """Return one tuple for all points of a query."""
+    """Return the functions with these names, cached so that all points of a query share one tuple."""
     return tuple([FUNCTIONS[name] for name in names])

@@ -11,8 +11,8 @@ from gateway.pipeline.journal.buckets import is_late
 from gateway.pipeline.journal.lane_scan import LaneScan, Part
 from gateway.pipeline.journal.span_summary import is_usable, number_of
 
-BYTES_MAX: Final = 8 << 20  # read for them; a tag that never changes would make each page read everything
-VALUES_MAX: Final = 32  # of each point; a drop before them is not found
+BYTES_MAX: Final = 8 << 20  # read limit; otherwise a constant tag would make each page read everything
+VALUES_MAX: Final = 32  # per point; an earlier decrease is not detected
 
 
 def last_values(
@@ -39,7 +39,7 @@ def last_values(
                         and number_of(sample.value) is not None
                     ):
                         _append(of_part.setdefault(sample.point.name, []), sample)
-        scan.end(before_ns)  # damage here is no gap of the spans
+        scan.end(before_ns)  # corruption before the spans is not reported as a gap
         for name, older in of_part.items():
             for sample in values.get(name, ()):
                 _append(older, sample)

@@ -1,4 +1,4 @@
-"""Which part of a lane is made thinner next, so that what is left covers the whole outage evenly."""
+"""Chooses which segments of a lane to thin next, so that the remaining values cover the outage evenly."""
 
 from __future__ import annotations
 
@@ -17,40 +17,42 @@ from gateway.pipeline.journal.history import segment_note
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.journal.thinning import FACTOR_MAX, Task
 
-ABOVE: Final = 0.75  # of a cursor's bound: what comes while segments are rewritten finds room above it
-SOURCES_MAX: Final = 64  # segments made into one at a time
-SOURCE_SEGMENTS_MAX: Final = 4  # … and so many segments' bytes
+ABOVE: Final = 0.75  # fraction of a cursor's limit at which thinning starts; the rest is headroom
+SOURCES_MAX: Final = 64  # maximum number of segments merged at a time
+SOURCE_SEGMENTS_MAX: Final = 4  # maximum input size of a merge, in full segments
 
 
 class Choice(msgspec.Struct, frozen=True):
-    """What to rewrite."""
+    """The segments to rewrite, and the thinning factor."""
 
     sources: tuple[Segment, ...]
     factor: int
 
 
 def is_due(lag_bytes: int, cursor: Cursor) -> bool:
-    """Whether a backlog of so many bytes should be thinned."""
+    """Return whether a backlog of `lag_bytes` should be thinned."""
     return cursor.full is OverflowPolicy.THIN and lag_bytes > int(cursor.max_bytes * ABOVE)
 
 
 def choose(
     cursor: Cursor, segments: Sequence[Segment], *, segment_bytes: int, useless: Collection[str]
 ) -> Choice | None:
-    """The oldest segments of its backlog that are not as thin as the rest; None where all are as they can be.
+    """Choose the oldest backlog segments that are thinned less than the rest; None if none can be thinned
+    further.
 
-    `useless`: names of segments that thinning did not make smaller.
-
-    All are brought to one factor, from the oldest on, before the factor is doubled: so each record is
-    rewritten a few times at most, and the values kept cover the outage evenly.
+    `useless` names the segments that thinning did not shrink. All segments are brought to one factor, oldest
+    first, before the factor is doubled. Each record is therefore rewritten only a few times, and the
+    remaining values cover the outage evenly.
     """
-    sealed = [one for one in segments if is_settled(one) and one.last > cursor.low]
-    levels = [FACTOR_MAX if one.name in useless else _level(one, cursor.streams) for one in sealed]
+    sealed = [segment for segment in segments if is_settled(segment) and segment.last > cursor.low]
+    levels = [
+        FACTOR_MAX if segment.name in useless else _level(segment, cursor.streams) for segment in sealed
+    ]
     factor = max([2, *(level for level in levels if level < FACTOR_MAX)])
     while factor <= FACTOR_MAX:
-        found = _run(sealed, levels, factor, segment_bytes)
-        if found:
-            return Choice(found, factor)
+        sources = _run(sealed, levels, factor, segment_bytes)
+        if sources:
+            return Choice(sources, factor)
         factor *= 2
     return None
 
@@ -58,9 +60,9 @@ def choose(
 def _run(
     sealed: Sequence[Segment], levels: Sequence[int], factor: int, segment_bytes: int
 ) -> tuple[Segment, ...]:
-    """The oldest neighbours below the factor that make one segment together."""
+    """Return the oldest adjacent segments that are thinned less than `factor` and fit into one segment."""
     run: list[Segment] = []
-    taken = expected = 0
+    source_bytes = expected = 0
     for segment, level in zip(sealed, levels, strict=True):
         if level >= factor:
             if run:
@@ -68,24 +70,25 @@ def _run(
             continue
         size = segment.size * level // factor
         is_enough = (
-            expected + size > segment_bytes or taken + segment.size > SOURCE_SEGMENTS_MAX * segment_bytes
+            expected + size > segment_bytes
+            or source_bytes + segment.size > SOURCE_SEGMENTS_MAX * segment_bytes
         )
         if run and (is_enough or len(run) >= SOURCES_MAX):
             break
         run.append(segment)
-        taken += segment.size
+        source_bytes += segment.size
         expected += size
     return tuple(run)
 
 
 def is_settled(segment: Segment) -> bool:
-    """Whether nothing more will change in it."""
+    """Return whether a segment is sealed and fully committed."""
     return segment.sealed and segment.size == segment.committed
 
 
 def _level(segment: Segment, streams: Iterable[str]) -> int:
-    note = segment_note(segment)
-    thinned: Mapping[str, int] = note.thinned if note is not None else {}
+    metadata = segment_note(segment)
+    thinned: Mapping[str, int] = metadata.thinned if metadata is not None else {}
     return min((thinned.get(stream, 1) for stream in streams), default=FACTOR_MAX)
 
 
@@ -102,36 +105,37 @@ def task_of(
     is_history_kept: bool,
     salt: Callable[[], int] = random_salt,
 ) -> Task:
-    """How to make them thinner: only what no other cursor needs; what nobody needs goes.
+    """Build the rewrite task: thin the streams that no other cursor needs, and drop records that no cursor
+    needs.
 
-    `elapsed_ns`: the running time now, for segments that do not say when they ended.
+    `elapsed_ns` is the current running time, used for segments that do not record when they ended.
     """
-    others = [one for one in cursors if one is not cursor]
-    own = [stream for stream in cursor.streams if not any(stream in one.streams for one in others)]
+    others = [other for other in cursors if other is not cursor]
+    exclusive = [stream for stream in cursor.streams if not any(stream in other.streams for other in others)]
     notes = [segment_note(segment) for segment in choice.sources]
-    thinned = [note.thinned if note is not None else {} for note in notes]
-    names = {name for note in notes if note is not None for name in note.counts}
+    thinned = [metadata.thinned if metadata is not None else {} for metadata in notes]
+    names = {name for metadata in notes if metadata is not None for name in metadata.counts}
     passed: dict[int, tuple[Position, tuple[Range, ...]]] = {}
     if not is_history_kept:
         for name in names:
-            wanting = [one for one in (cursor, *others) if name in one.streams]
-            low = min((one.low for one in wanting), default=(1 << 32, 0))
+            wanting = [other for other in (cursor, *others) if name in other.streams]
+            low = min((other.low for other in wanting), default=(1 << 32, 0))
             passed[codec.stream_tag(name)] = (low, wanting[0].ranges if len(wanting) == 1 else ())
     last = notes[-1]
-    levels = {name: min(one.get(name, 1) for one in thinned) for name in names}
+    levels = {name: min(factors.get(name, 1) for factors in thinned) for name in names}
     return Task(
         directory=log.directory,
         lane=lane,
         salt=salt(),
         sources=choice.sources,
         streams={name: level for name, level in levels.items() if level > 1}
-        | dict.fromkeys(own, choice.factor),
+        | dict.fromkeys(exclusive, choice.factor),
         steps={
             name: {
-                segment.index: max(1, choice.factor // one.get(name, 1))
-                for segment, one in zip(choice.sources, thinned, strict=True)
+                segment.index: max(1, choice.factor // factors.get(name, 1))
+                for segment, factors in zip(choice.sources, thinned, strict=True)
             }
-            for name in own
+            for name in exclusive
         },
         passed=passed,
         created_ns=created_ns,

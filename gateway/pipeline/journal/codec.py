@@ -1,7 +1,7 @@
-"""Batches and what belongs to them as record bodies: msgpack, columns kept as columns.
+"""Encodes batches and control records as msgpack record bodies, column by column.
 
-A batch refers to its layout by a checksum of the layout's definition, which stands earlier in the same
-segment. So a definition that was lost can never be mistaken for another one.
+A batch refers to its layout by a checksum of the layout's definition, which appears earlier in the same
+segment. A lost definition can therefore never be mistaken for another one.
 """
 
 from __future__ import annotations
@@ -26,16 +26,19 @@ from gateway.pipeline.journal.segment_index import SegmentIndex, Span, UndatedTi
 class RecordType(enum.IntEnum):
     """Types of the records in a lane's log."""
 
-    EPOCH = 1  # where and when this run writes; first in every segment
-    CURSORS = 2  # every cursor of the lane, as of this place in the log
+    EPOCH = 1  # epoch, boot and time of this run; the first record of every segment
+    CURSORS = 2  # state of all cursors of the lane at this position in the log
     STREAM = 3  # tag → name
     LAYOUT = 4  # id → device, scan, attributes, points, configuration version
     BATCH = 5
-    BOOTS = 6  # boots of the machine, and what their running time was by a synchronised clock
+    BOOTS = 6  # the machine's boots and their anchors to the synchronised clock
 
 
 class EpochNote(msgspec.Struct, array_like=True, frozen=True):
-    """Who writes from here on. `elapsed_ns`: running time of the journal over all boots, never stepping."""
+    """Identifies the run that wrote the following records.
+
+    `elapsed_ns` is the journal's running time across all boots, unaffected by clock changes.
+    """
 
     epoch: int
     boot_id: str
@@ -46,7 +49,7 @@ class EpochNote(msgspec.Struct, array_like=True, frozen=True):
 
 
 class CursorNote(msgspec.Struct, array_like=True, frozen=True):
-    """One cursor as saved. Fields are only ever added at the end, with a default."""
+    """The saved state of one cursor. New fields must be added at the end, with a default."""
 
     name: str
     streams: tuple[str, ...]
@@ -61,7 +64,7 @@ class CursorNote(msgspec.Struct, array_like=True, frozen=True):
 
 
 class CursorsNote(msgspec.Struct, array_like=True, frozen=True):
-    """All cursors of a lane, and the time they were saved at."""
+    """All cursors of a lane, and the time at which they were saved."""
 
     monotonic_ns: int
     elapsed_ns: int
@@ -69,22 +72,25 @@ class CursorsNote(msgspec.Struct, array_like=True, frozen=True):
 
 
 class BootsNote(msgspec.Struct, array_like=True, frozen=True):
-    """All boots known."""
+    """The control record that lists all known boots."""
 
     boots: tuple[Boot, ...]
 
 
 class SegmentNote(msgspec.Struct, array_like=True, frozen=True):
-    """What a sealed segment's footer says for us: when it ended, its records by stream, what stands where."""
+    """The metadata in a sealed segment's footer: its end time, record counts by stream, and index."""
 
     elapsed_ns: int
     counts: dict[str, int]
-    places: SegmentIndex | None = None  # none in what older versions sealed
-    thinned: dict[str, int] = {}  # stream → of how many values one was kept
+    places: SegmentIndex | None = None  # None in segments sealed by older versions
+    thinned: dict[str, int] = {}  # thinning factor by stream: one in this many values was kept
 
 
 class StoredBatch(msgspec.Struct, array_like=True, gc=False):
-    """A batch's body. Numbers and texts that msgpack has no word for stay as they are stored."""
+    """The stored body of a batch.
+
+    Numbers and strings that msgpack cannot represent stay in their stored form.
+    """
 
     # `Any` for the values: msgpack itself keeps bool, int, float, str, bytes and nil apart.
     values: tuple[Any, ...]
@@ -96,8 +102,8 @@ class StoredBatch(msgspec.Struct, array_like=True, gc=False):
     source_time_ns: Times
     time_quality: Quality | tuple[Quality, ...]
     native: int | tuple[int | None, ...] | None
-    missing: int | tuple[int, ...] = 0  # not there where it says nothing
-    is_history: bool = False  # as above. Versions that know no such cause take it for an interrogation
+    missing: int | tuple[int, ...] = 0  # omitted when it is 0
+    is_history: bool = False  # omitted when false; older versions read such a batch as an interrogation
 
     @property
     def whole_cause(self) -> Cause:
@@ -106,7 +112,7 @@ class StoredBatch(msgspec.Struct, array_like=True, gc=False):
 
 
 class _StoredTimes(msgspec.Struct, array_like=True, gc=False):
-    # The same array as `_StoredBatch`: what only times are wanted of is skipped, not decoded.
+    # The same array as `StoredBatch`, but fields other than times are skipped instead of decoded.
     values: msgspec.Raw
     monotonic_ns: int
     quality: msgspec.Raw
@@ -118,22 +124,22 @@ class _StoredTimes(msgspec.Struct, array_like=True, gc=False):
 
 
 class _StoredPoint(Point, frozen=True, kw_only=True):
-    """A point of structures. Versions that know none take it for one of texts, and pass over it."""
+    """The stored form of a structure point. Older versions read it as a string point and skip it."""
 
     is_structure: bool = False
 
     @classmethod
     def of(cls, point: Point) -> Point:
-        """As it is stored; a point of anything else as it is."""
+        """Return the stored form of a point. Points of other types are returned unchanged."""
         if point.type is not ValueType.STRUCTURE:
             return point
         return cls(**msgspec.structs.asdict(point) | {"type": ValueType.STRING, "is_structure": True})
 
     def restored(self) -> Point:
-        """The way back."""
-        said = msgspec.structs.asdict(self)
-        type_ = ValueType.STRUCTURE if said.pop("is_structure") else self.type
-        return Point(**said | {"type": type_})
+        """Convert the stored form back to a `Point`."""
+        fields = msgspec.structs.asdict(self)
+        type_ = ValueType.STRUCTURE if fields.pop("is_structure") else self.type
+        return Point(**fields | {"type": type_})
 
 
 class _StoredLayout(msgspec.Struct, array_like=True, frozen=True):
@@ -155,10 +161,10 @@ class _Definition(msgspec.Struct, array_like=True, frozen=True):
     content: bytes  # a _StoredLayout
 
 
-_MARK: Final = b"is_structure"  # in layouts that have one
+_MARK: Final = b"is_structure"  # occurs in encoded layouts that have a structure point
 _WIDE_INT: Final = 1  # msgpack extension: an integer beyond 64 bits, two's complement, little endian
 _ODD_TEXT: Final = 2  # msgpack extension: text with lone surrogates
-_ODD_STRUCTURE: Final = 3  # msgpack extension: a structure with such a text as a name, in pairs
+_ODD_STRUCTURE: Final = 3  # msgpack extension: a structure with lone surrogates in a key, stored as pairs
 LAYOUT_ID_BYTES: Final = 4
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -208,7 +214,7 @@ def _is_encodable(name: str) -> bool:
 
 
 def encode_batch(batch: Batch, layout_id: bytes) -> bytes:
-    """Everything of a batch but epoch, seq and received time, which the record's header has."""
+    """Encode a batch, except for epoch, seq and received time, which are in the record header."""
     values: tuple[Any, ...] = batch.values
     is_history = batch.cause is Cause.HISTORY
     while True:
@@ -233,7 +239,7 @@ def encode_batch(batch: Batch, layout_id: bytes) -> bytes:
 
 
 def decode_batch(entry: Entry, layout: Layout) -> Batch:
-    """Raises `msgspec.DecodeError` or `ValueError` where the body is no batch of this format."""
+    """Decode a batch. Raises `msgspec.DecodeError` or `ValueError` if the body is not a valid batch."""
     stored = _decode_batch(memoryview(entry.body)[LAYOUT_ID_BYTES:])
     return Batch(
         layout=layout,
@@ -254,9 +260,9 @@ def decode_batch(entry: Entry, layout: Layout) -> Batch:
 
 
 def batch_times(entry: Entry) -> tuple[Span, UndatedTimes | None]:
-    """Between which times its values lie, and what is doubtful of them.
+    """Return the time range of a batch's values, and the times that came from an unsynchronised clock.
 
-    A fraction of the cost of decoding it. Raises as `decode_batch`.
+    This is much cheaper than `decode_batch`, and raises the same errors.
     """
     stored = _decode_times(memoryview(entry.body)[LAYOUT_ID_BYTES:])
     return times_and_doubt(
@@ -265,7 +271,7 @@ def batch_times(entry: Entry) -> tuple[Span, UndatedTimes | None]:
 
 
 def stored_columns(body: bytes) -> Sequence[int]:
-    """The columns of a batch's body. Raises as `thin_batch`."""
+    """Return the layout columns in a batch body. Raises the same errors as `thin_batch`."""
     stored = _decode_stored(memoryview(body)[LAYOUT_ID_BYTES:])
     return range(len(stored.values)) if stored.columns is None else stored.columns
 
@@ -273,9 +279,11 @@ def stored_columns(body: bytes) -> Sequence[int]:
 def thin_batch(
     body: bytes, choose: Callable[[StoredBatch], tuple[list[int], tuple[int, ...]]]
 ) -> bytes | None:
-    """The batch with the rows that `choose` names and how many values are missing before each.
+    """Re-encode a batch with only the rows that `choose` selects, and the count of values missing before
+    each.
 
-    None where it names none. Raises `msgspec.DecodeError` or `ValueError` where the body is no batch.
+    Return None if no row is selected. Raises `msgspec.DecodeError` or `ValueError` if the body is not a valid
+    batch.
     """
     stored = _decode_stored(memoryview(body)[LAYOUT_ID_BYTES:])
     rows, missing = choose(stored)
@@ -306,72 +314,72 @@ def _rows(column: Any, rows: list[int]) -> Any:
 
 
 def layout_content(layout: Layout) -> bytes:
-    """Bytes that are equal exactly for layouts that say the same."""
+    """Return a canonical encoding of a layout, which is equal only for equivalent layouts."""
     attributes = tuple(sorted(layout.attributes.items()))
     points = tuple(map(_StoredPoint.of, layout.points))
     return _encode(_StoredLayout(layout.device, layout.scan, attributes, points))
 
 
 def encode_definition(content: bytes, config_version: str) -> tuple[bytes, bytes]:
-    """(layout id, body of the definition record)."""
+    """Return the layout ID and the body of a layout definition record."""
     definition = _encode(_Definition(config_version, content))
     layout_id = crc32(definition).to_bytes(LAYOUT_ID_BYTES, "little")
     return layout_id, layout_id + definition
 
 
 def decode_definition(body: bytes) -> tuple[bytes, bytes, str]:
-    """(layout id, content, configuration version)."""
+    """Return the layout ID, content and configuration version of a layout definition record."""
     definition = _decode_definition(memoryview(body)[LAYOUT_ID_BYTES:])
     return body[:LAYOUT_ID_BYTES], definition.content, definition.config_version
 
 
 def stream_tag(name: str) -> int:
-    """The number that stands for a stream in record headers. 0 is for control records."""
+    """Return the number that identifies a stream in record headers. 0 is reserved for control records."""
     return crc32(name.encode()) or 1
 
 
 def encode_stream(name: str) -> bytes:
-    """Body of the record that defines a stream."""
+    """Return the body of the record that defines a stream."""
     return name.encode()
 
 
 def decode_stream(body: bytes) -> tuple[int, str]:
-    """(tag, name)."""
+    """Return the tag and name in a stream definition record."""
     name = body.decode()
     return stream_tag(name), name
 
 
-def encode_note(note: EpochNote | CursorsNote | SegmentNote | BootsNote) -> bytes:
-    """Body of a control record, or a footer's note."""
-    return _encode(note)
+def encode_note(record: EpochNote | CursorsNote | SegmentNote | BootsNote) -> bytes:
+    """Encode the body of a control record, or the metadata of a segment footer."""
+    return _encode(record)
 
 
 def decode_epoch(body: bytes) -> EpochNote:
-    """Raises `msgspec.DecodeError`."""
+    """Decode an epoch record. Raises `msgspec.DecodeError` if it is invalid."""
     return _decode_epoch(body)
 
 
 def decode_cursors(body: bytes) -> CursorsNote:
-    """Raises `msgspec.DecodeError`."""
+    """Decode a cursors record. Raises `msgspec.DecodeError` if it is invalid."""
     return _decode_cursors(body)
 
 
 def decode_boots(body: bytes) -> BootsNote:
-    """Raises `msgspec.DecodeError`."""
+    """Decode a boots record. Raises `msgspec.DecodeError` if it is invalid."""
     return _decode_boots(body)
 
 
-def decode_segment(note: bytes) -> SegmentNote:
-    """Raises `msgspec.DecodeError`."""
-    return _decode_segment(note)
+def decode_segment(body: bytes) -> SegmentNote:
+    """Decode the metadata of a segment footer. Raises `msgspec.DecodeError` if it is invalid."""
+    return _decode_segment(body)
 
 
 RECONSTRUCTED_MAX: Final = 1024
-"""Layouts kept that no configuration has any more; beyond it they are made again when met again."""
+"""Cache size for layouts that are no longer configured. Evicted ones are rebuilt when needed."""
 
 
 class _Content(NamedTuple):
-    """Of a layout, as long as it is shown so."""
+    """The content hash of a layout, valid while its points and attributes are the same objects."""
 
     points: object
     attributes: object
@@ -379,52 +387,61 @@ class _Content(NamedTuple):
 
 
 def _key(content: bytes) -> bytes:
-    """Stands for it where it would take much memory."""
+    """Return the hash that replaces a layout's content as a key, to save memory."""
     return sha256(content).digest()
 
 
 class Layouts:
-    """Gives stored layouts their live object back, and any other one object per content."""
+    """Maps stored layouts to their live objects, and other layouts to one reconstructed object per content."""
 
     def __init__(self) -> None:
         self._live: dict[bytes, Layout] = {}
-        self._used: set[bytes] = set()  # of the configuration
+        self._used: set[bytes] = set()  # keys of the configured layouts
         self._contents: dict[Layout, _Content] = {}
         self._reconstructed: OrderedDict[bytes, Layout] = OrderedDict()
-        self._alike: dict[tuple[Point, ...], tuple[tuple[Point, ...], Layout]] = {}  # by points of a template
-        self.forgotten = 0  # reconstructed ones given up
+        # shared points and first layout, by the points of a template
+        self._alike: dict[tuple[Point, ...], tuple[tuple[Point, ...], Layout]] = {}
+        self.forgotten = 0  # number of reconstructed layouts evicted
 
     @property
     def kept(self) -> int:
-        """Reconstructed layouts in memory, at most `RECONSTRUCTED_MAX`."""
+        """Number of reconstructed layouts in memory, at most `RECONSTRUCTED_MAX`."""
         return len(self._reconstructed)
 
     def use(self, layouts: Iterable[Layout]) -> None:
-        """The configuration has these from now on; those that it had before may be forgotten."""
+        """Set the configured layouts. Those of the previous configuration may then be evicted."""
         used = {self._known(layout).key for layout in layouts}
         for key in self._used - used:
             layout = self._live[key]
             self._keep(key, layout)
             del self._live[key]
-            if self._contents[layout].key == key:  # else it is shown otherwise now, and stays
+            # otherwise the layout's content has changed, and the new entry stays
+            if self._contents[layout].key == key:
                 del self._contents[layout]
         self._used = used
 
     def register(self, layout: Layout) -> bytes:
-        """What is stored under its content is read back as this object. Returns the content."""
+        """Register the object to return for stored layouts with the same content, and return that content."""
         self._known(layout)
         return layout_content(layout)
 
     def _known(self, layout: Layout) -> _Content:
-        known = self._contents.get(layout)
-        if known is None or known.points is not layout.points or known.attributes is not layout.attributes:
-            known = _Content(layout.points, layout.attributes, _key(layout_content(layout)))
-            self._contents[layout] = known
-        self._live[known.key] = layout
-        return known
+        content = self._contents.get(layout)
+        if (
+            content is None
+            or content.points is not layout.points
+            or content.attributes is not layout.attributes
+        ):
+            content = _Content(layout.points, layout.attributes, _key(layout_content(layout)))
+            self._contents[layout] = content
+        self._live[content.key] = layout
+        return content
 
     def get(self, content: bytes) -> Layout:
-        """The live layout with this content, else a reconstructed one. Raises `msgspec.DecodeError`."""
+        """Return the live layout with this content, or else a reconstructed one.
+
+        Raises `msgspec.DecodeError`.
+        """
         key = _key(content)
         layout = self._live.get(key) or self._reconstructed.get(key)
         if layout is None:
@@ -435,28 +452,28 @@ class Layouts:
         return layout
 
     def _made(self, stored: _StoredLayout, points: Sequence[Point]) -> Layout:
-        """Devices of a template share their points."""
+        """Reconstruct a layout. Devices of the same template share their points."""
         device = stored.device
         attributes = dict(stored.attributes)
         if any([point.device != device for point in points]):  # noqa: C419 - a list is quicker
             return Layout(device=device, scan=stored.scan, points=points, attributes=attributes)
-        bare = tuple([msgspec.structs.replace(one, device="") for one in points])
+        bare = tuple([msgspec.structs.replace(point, device="") for point in points])
         if len(self._alike) > RECONSTRUCTED_MAX:
             self._alike.clear()
         of_template, like = self._alike.get(bare, (bare, None))
-        made = Layout(
+        layout = Layout(
             device=device,
             scan=stored.scan,
             points=TemplatePoints(device, of_template),
             attributes=attributes,
             like=like,
         )
-        self._alike.setdefault(bare, (bare, made))
-        return made
+        self._alike.setdefault(bare, (bare, layout))
+        return layout
 
     def _keep(self, key: bytes, layout: Layout) -> Layout:
-        kept = self._reconstructed.setdefault(key, layout)
+        cached = self._reconstructed.setdefault(key, layout)
         if len(self._reconstructed) > RECONSTRUCTED_MAX:
             self._reconstructed.popitem(last=False)
             self.forgotten += 1
-        return kept
+        return cached

@@ -1,4 +1,4 @@
-"""How far one reader of a lane is, and what happens when it falls too far behind."""
+"""A reader's position in a lane, and the policy for when its backlog grows too large."""
 
 from __future__ import annotations
 
@@ -10,21 +10,22 @@ from gateway.disk.record import Position
 from gateway.pipeline.journal.acknowledged import Acknowledged, Range
 from gateway.pipeline.journal.codec import CursorNote
 
-NO_MARK: Final[Position] = (1 << 32, 0)  # behind every position
+NO_MARK: Final[Position] = (1 << 32, 0)  # sorts after every position
 
 
 class OverflowPolicy(enum.Enum):
-    """What gives way when a cursor's bound is reached."""
+    """The action to take when a cursor's backlog reaches its limit."""
 
-    DROP_OLDEST = "drop_oldest"  # the cursor jumps forward, and what it lost is counted
-    THIN = "thin"  # of the oldest values each second one is taken out, and so on, each counted and marked
-    BLOCK = "block"  # the journal pushes back until it is below the bound again
+    DROP_OLDEST = "drop_oldest"  # the cursor skips the oldest records, and counts them as lost
+    THIN = "thin"  # the oldest values are progressively downsampled; removed ones are counted and marked
+    BLOCK = "block"  # the journal applies backpressure until the backlog is below the limit
 
 
 class Cursor:
-    """Belongs to one (uplink, buffer policy) in one lane. For the owner's thread only, except `low`.
+    """The delivery position of one (uplink, buffer policy) in one lane.
 
-    `keep_ns` is running time of the journal, `max_bytes` bytes of the lane between low mark and end.
+    Use it only on the owner's thread, except for `low`. `keep_ns` limits the backlog's age in journal running
+    time, and `max_bytes` the bytes between the low mark and the end of the lane.
     """
 
     def __init__(
@@ -41,43 +42,46 @@ class Cursor:
         changed: Callable[[], None],
         marks_at: Callable[[Position], tuple[Position, Position]] = lambda _: ((0, 0), NO_MARK),
     ) -> None:
-        """`marks_at(position)`: the last mark of the lane that is not behind it, and the first that is."""
+        """Initialise the cursor.
+
+        `marks_at(position)` returns the last lane mark at or before a position, and the next.
+        """
         self.name = name
         self.streams = streams
         self.keep_ns = keep_ns
         self.max_bytes = max_bytes
         self.full = full
         self.is_configured = True
-        self.dropped = 0  # records, all runs
-        self.dropped_upto: Position = (0, 0)  # the last position that was dropped, with everything before it
-        self.thinned = 0  # values taken out, all runs
+        self.dropped = 0  # records dropped, over all runs
+        self.dropped_upto: Position = (0, 0)  # position up to which records were dropped
+        self.thinned = 0  # values removed by thinning, over all runs
         self._acknowledged = Acknowledged(low, ranges, ranges_max=ranges_max)
         self._changed = changed
         self._marks_at = marks_at
-        self._mark: Position = (0, 0)  # the last one not behind the low mark, when that last moved
+        self._mark: Position = (0, 0)  # the last lane mark at or before the low mark, when that last moved
         self._next_mark: Position = (0, 0)
         self._passed = 0  # records acknowledged one by one between that mark and the low mark
 
     @property
     def low(self) -> Position:
-        """Everything of this cursor's up to here is done with."""
+        """The position up to which all of this cursor's records are acknowledged or dropped."""
         return self._acknowledged.low
 
     @property
     def ranges(self) -> tuple[Range, ...]:
-        """Acknowledged ranges above `low`; pass it to `Reader.read` to have them left out."""
+        """Acknowledged ranges above `low`. Pass them to `Reader.read` to skip them."""
         return self._acknowledged.ranges
 
     @property
     def forgotten(self) -> int:
-        """Acknowledged ranges given up for lack of room: what they held is delivered again."""
+        """Number of acknowledged ranges discarded at the limit. Their records are delivered again."""
         return self._acknowledged.forgotten
 
     def acknowledge(self, after: Position, upto: Position) -> None:
-        """Everything of this cursor's streams in (after, upto] is acknowledged.
+        """Acknowledge all records of this cursor's streams in (after, upto].
 
-        Chain your own records: `after` is the position of the one before. The first one of a run has
-        `after` = (epoch, 0), one from a `Reader` has `record.after`.
+        `after` is the position of the cursor's previous record: (epoch, 0) for the first record of a run, and
+        `record.after` for a record from a `Reader`.
         """
         acknowledged = self._acknowledged
         before = acknowledged.low
@@ -92,23 +96,24 @@ class Cursor:
         self._changed()
 
     def mark_added(self, position: Position) -> None:
-        """The lane has one more mark, the last."""
+        """Record that a mark was appended to the lane."""
         self._next_mark = min(self._next_mark, position)
 
     def is_acknowledged(self, position: Position) -> bool:
-        """Whether it need not be sent."""
+        """Return whether the record at `position` has been acknowledged and need not be sent."""
         return position in self._acknowledged
 
     def pass_by(self, position: Position) -> None:
-        """Nothing of this cursor's lies between its low mark and `position`."""
+        """Advance the low mark to `position`, because no record before it belongs to this cursor."""
         self._acknowledged.raise_to(position)
 
     def drop(
         self, position: Position, before: Mapping[str, int], after: Mapping[str, int], *, mark: Position
     ) -> int:
-        """Give up everything up to `position`; counts at `mark`, not behind the low mark, and at `position`.
+        """Drop all records up to `position`, and return their number.
 
-        How many records: too many only by those acknowledged out of order, or before this run.
+        `before` holds the stream counts at `mark`, which is at or before the low mark; `after` holds those at
+        `position`. The result also counts records that were acknowledged out of order or before this run.
         """
         lost = self.count_between(before, after, mark=mark)
         self._mark, self._next_mark, self._passed = position, (0, 0), 0
@@ -118,17 +123,17 @@ class Cursor:
         return lost
 
     def count_between(self, before: Mapping[str, int], after: Mapping[str, int], *, mark: Position) -> int:
-        """Records above its low mark, counted as for `drop`."""
+        """Return the number of records above the low mark, counted as in `drop`."""
         count = sum(after.get(stream, 0) - before.get(stream, 0) for stream in self.streams)
         return max(0, count - self._passed) if mark == self._mark else count
 
     def note_missing(self, count: int, upto: Position) -> None:
-        """So many records that it still had to deliver are not on the disk any more."""
+        """Count undelivered records that are missing from the disk as dropped."""
         self.dropped += count
         self.dropped_upto = max(self.dropped_upto, upto)
 
     def note(self) -> CursorNote:
-        """To be saved."""
+        """Return the cursor's state for saving."""
         return CursorNote(
             self.name,
             tuple(sorted(self.streams)),

@@ -1,4 +1,6 @@
-"""What a segment defines before it is used: names of streams, and layouts. Each segment reads alone."""
+"""Writes stream and layout definitions into each segment before their first use, so that it is
+self-contained.
+"""
 
 from __future__ import annotations
 
@@ -13,33 +15,33 @@ from gateway.pipeline.journal.lane_index import LaneIndex
 
 
 class Definitions:
-    """Of the active segment of one lane. For the owner's thread."""
+    """The definitions in the active segment of one lane. Use it only on the owner's thread."""
 
     def __init__(self, log: Log, places: LaneIndex, layouts: Layouts, config_version: str) -> None:
-        self.config_version = config_version  # of layouts defined from now on
+        self.config_version = config_version  # recorded with layouts that are defined from now on
         self.layout_ids: dict[Layout, bytes] = {}
         self.tags: dict[str, int] = {}
         self._log = log
         self._places = places
         self._layouts = layouts
         self._layout_users: dict[bytes, bytes] = {}  # id → digest of the content
-        self._names: dict[int, str] = {}  # every tag ever given out in this lane
+        self._names: dict[int, str] = {}  # stream names of all tags ever assigned in this lane
 
     def clear(self) -> None:
-        """Another segment begins."""
+        """Clear the definitions, because a new segment starts."""
         self.layout_ids.clear()
         self.tags.clear()
         self._layout_users.clear()
 
     def reserve(self, stream: str) -> int:
-        """The stream's tag. Raises `ConfigError` where another one has it."""
+        """Return the stream's tag. Raises `ConfigError` if another stream has the same tag."""
         tag = codec.stream_tag(stream)
         if self._names.setdefault(tag, stream) != stream:
             raise ConfigError(f"streams {stream} and {self._names[tag]} have the same checksum: rename one")
         return tag
 
     def stream(self, stream: str) -> int:
-        """Define it; its tag."""
+        """Write the definition of a stream, and return its tag."""
         tag = self.reserve(stream)
         if (active := self._log.active) is not None:
             self._places.builder(active).add_stream(tag, active.planned)
@@ -48,7 +50,7 @@ class Definitions:
         return tag
 
     def layout(self, layout: Layout) -> bytes:
-        """Define it; its id."""
+        """Write the definition of a layout, and return its ID."""
         content = self._layouts.register(layout)
         layout_id, body = codec.encode_definition(content, self.config_version)
         digest = sha256(content).digest()

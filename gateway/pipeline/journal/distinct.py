@@ -1,4 +1,4 @@
-"""Each value once, though rules recorded it twice; and a word where the clock was set meanwhile."""
+"""Removes duplicates of values that were recorded more than once, and reports clock steps as gaps."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ _Said: TypeAlias = tuple[int, Value, Quality]
 
 
 class Distinct:
-    """Fed in the order of recording, with the records of all lanes.
+    """A filter for duplicate samples. It is fed the records of all lanes in recording order.
 
-    What was read at one moment of the running clock and says the same is one value: two rules that record it,
-    or a heartbeat, make records of their own. Several values of one record (a burst of events) are all kept.
+    Equal samples with the same monotonic read time are one value, recorded again by a second rule or a
+    heartbeat. Several values in one record (a burst of events) are all kept.
     """
 
     def __init__(self) -> None:
@@ -27,7 +27,7 @@ class Distinct:
         self._epoch = self._monotonic_ns = self._wall_ns = 0
 
     def take(self, item: list[Sample] | Gap) -> Iterator[Sample | Gap]:
-        """What is new in it."""
+        """Yield the samples of `item` that are not duplicates, and any gaps."""
         if isinstance(item, Gap):
             yield item
             return
@@ -43,12 +43,14 @@ class Distinct:
         if last is None or last[0] != moment:
             last = self._last[sample.point.name] = (moment, {})
         position, value = sample.key[:2], sample.value
-        if isinstance(value, list | dict):  # has no hash
+        if isinstance(value, list | dict):  # lists and dicts are not hashable
             value = repr(value)
         return last[1].setdefault((sample.time_ns, value, sample.quality), position) == position
 
     def _step(self, sample: Sample) -> Gap | None:
-        """Wall clock and running time went apart since the record before."""
+        """Return a gap if the wall clock has jumped relative to the monotonic clock since the previous
+        record.
+        """
         epoch, monotonic_ns, wall_ns = sample.key[0], sample.monotonic_ns, sample.received_ns
         expected_ns = self._wall_ns + monotonic_ns - self._monotonic_ns
         is_known = bool(self._monotonic_ns and monotonic_ns) and self._epoch == epoch

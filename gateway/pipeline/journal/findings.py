@@ -1,4 +1,4 @@
-"""What one page of an answer found out about its points, so that the next does not search for it again."""
+"""Caches the lookups made for one page of a history query, so that the next page need not repeat them."""
 
 from __future__ import annotations
 
@@ -18,25 +18,28 @@ from gateway.pipeline.journal.boots import Boot
 from gateway.pipeline.journal.lane_scan import Part, Pick
 from gateway.pipeline.journal.segment_index import SegmentIndex
 
-QUESTIONS_MAX: Final = 4  # whose next page may be asked for; of others it is found out again
-HELD_MAX: Final = 6  # ends of chunks, of all lanes
-PAGES_KEPT_NS: Final = 10_000_000_000  # who wants the next page asks soon
+QUESTIONS_MAX: Final = 4  # number of queries whose lookups are cached
+HELD_MAX: Final = 6  # number of chunk ends with cached values, over all lanes
+# lifetime of precomputed pages; a client requests the next page promptly
+PAGES_KEPT_NS: Final = 10_000_000_000
 
 _End: TypeAlias = tuple[str, int, int, int, Position, int]
-"""Lane, segment, its salt, chunk, position before it, and how much there was of one that still grows."""
+"""Key of a chunk end: lane, segment, salt, chunk, preceding position, and committed size if it is still
+growing.
+"""
 
 
 class Held(msgspec.Struct, frozen=True):
-    """The last value of each point up to the end of a chunk, from `epoch` on; `names` were looked for."""
+    """The last value of each point in `names` up to the end of a chunk, from `epoch` on."""
 
     epoch: int
     names: frozenset[str]
-    boots: tuple[Boot, ...]  # as they dated the values
+    boots: tuple[Boot, ...]  # the boots that were used to date the values
     samples: tuple[Sample, ...] = ()
 
 
 class PageKey(msgspec.Struct, frozen=True):
-    """Which page of aggregates."""
+    """The cache key of one page of aggregates."""
 
     after: str
     to_ns: int
@@ -47,67 +50,73 @@ class PageKey(msgspec.Struct, frozen=True):
 
 
 class Findings:
-    """Of one choice of points, whatever time is asked for. For the historian's thread."""
+    """Cached lookups for one selection of points, for any time range. Use it only on the historian's thread."""
 
     def __init__(self) -> None:
-        self.picks: dict[Layout, Pick] = {}  # wanted columns
-        self._names: dict[tuple[int, int, int], frozenset[str]] = {}  # wanted points, by segment
+        self.picks: dict[Layout, Pick] = {}  # the selected columns of each layout
+        self._names: dict[tuple[int, int, int], frozenset[str]] = {}  # the selected points, by segment
         self._held: OrderedDict[_End, Held] = OrderedDict()
         self._pages: dict[PageKey, tuple[Sequence[Bucket], str]] = {}
         self._pages_ns = 0
 
-    def names(self, segment: Segment, places: SegmentIndex) -> frozenset[str] | None:
-        """The wanted points defined in a segment; None where nobody looked."""
-        return self._names.get((segment.index, segment.salt, len(places.layouts)))
+    def names(self, segment: Segment, segment_index: SegmentIndex) -> frozenset[str] | None:
+        """Return the cached names of the selected points in a segment, or None if they are not cached."""
+        return self._names.get((segment.index, segment.salt, len(segment_index.layouts)))
 
-    def note_names(self, segment: Segment, places: SegmentIndex, names: Iterable[str]) -> frozenset[str]:
-        """What `names` says from now on."""
-        found = frozenset(names)
-        self._names[segment.index, segment.salt, len(places.layouts)] = found
-        return found
+    def note_names(
+        self, segment: Segment, segment_index: SegmentIndex, names: Iterable[str]
+    ) -> frozenset[str]:
+        """Cache and return the names of the selected points in a segment."""
+        frozen_names = frozenset(names)
+        self._names[segment.index, segment.salt, len(segment_index.layouts)] = frozen_names
+        return frozen_names
 
-    def held(self, lane: str, part: Part, wanted: Held) -> tuple[Sample, ...] | None:
-        """What held at the end of a part, for what `wanted` says; None where that is not known of all."""
-        known = self._held.get(_end(lane, part))
-        if known is None or known.epoch > wanted.epoch or known.boots != wanted.boots:
+    def held(self, lane: str, part: Part, requested: Held) -> tuple[Sample, ...] | None:
+        """Return the cached last values at the end of a part, or None unless the cache covers the whole
+        request.
+        """
+        cached = self._held.get(_end(lane, part))
+        if cached is None or cached.epoch > requested.epoch or cached.boots != requested.boots:
             return None
-        if not wanted.names <= known.names:
+        if not requested.names <= cached.names:
             return None
-        return tuple([sample for sample in known.samples if sample.key[0] >= wanted.epoch])
+        return tuple([sample for sample in cached.samples if sample.key[0] >= requested.epoch])
 
     def page(self, key: PageKey, now_ns: int) -> tuple[Sequence[Bucket], str] | None:
-        """Rows worked out with those before, and what the next page is after. Once, and not for long."""
-        found = self._pages.pop(key, None)
-        return found if 0 <= now_ns - self._pages_ns <= PAGES_KEPT_NS else None
+        """Remove and return a precomputed page's rows and continuation token; None if it is absent or has
+        expired.
+        """
+        page = self._pages.pop(key, None)
+        return page if 0 <= now_ns - self._pages_ns <= PAGES_KEPT_NS else None
 
     def note_pages(self, pages: dict[PageKey, tuple[Sequence[Bucket], str]], now_ns: int) -> None:
-        """What `page` says from now on."""
+        """Replace the precomputed pages."""
         self._pages, self._pages_ns = pages, now_ns
 
-    def note_held(self, lane: str, part: Part, held: Held) -> None:
-        """What `held` says from now on."""
-        self._held[_end(lane, part)] = held
+    def note_held(self, lane: str, part: Part, last_values: Held) -> None:
+        """Cache the last values at the end of a part."""
+        self._held[_end(lane, part)] = last_values
         if len(self._held) > HELD_MAX:
             self._held.popitem(last=False)
 
 
 class FindingsByQuestion:
-    """Of the questions asked last whose answer has more pages."""
+    """An LRU cache of the lookups of recent queries that have more pages."""
 
     def __init__(self) -> None:
         self._known: OrderedDict[Wanted, Findings] = OrderedDict()
 
-    def of(self, wanted: Wanted) -> Findings:
-        """The same for each page of an answer."""
-        findings = self._known.setdefault(wanted, Findings())
-        self._known.move_to_end(wanted)
+    def of(self, selection: Wanted) -> Findings:
+        """Return the cache for a selection of points. All pages of a query share it."""
+        findings = self._known.setdefault(selection, Findings())
+        self._known.move_to_end(selection)
         if len(self._known) > QUESTIONS_MAX:
             self._known.popitem(last=False)
         return findings
 
-    def forget(self, wanted: Wanted) -> None:
-        """That was the last page."""
-        self._known.pop(wanted, None)
+    def forget(self, selection: Wanted) -> None:
+        """Discard a query's cache after its last page."""
+        self._known.pop(selection, None)
 
 
 def _end(lane: str, part: Part) -> _End:

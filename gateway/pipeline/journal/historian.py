@@ -1,4 +1,4 @@
-"""Answers questions about the past from the journal's own segments, page by page, in bounded steps."""
+"""Runs history queries on the journal's segments, page by page and in bounded steps."""
 
 from __future__ import annotations
 
@@ -44,30 +44,31 @@ from gateway.pipeline.journal.parts import (
 )
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
 
-LIMIT_MAX: Final = 10_000  # rows of one page
-PAGE_BYTES_MAX: Final = 32 << 20  # read for one page of raw values; with fewer rows it ends there
-PAGES_AHEAD: Final = 8  # of aggregates, worked out in one pass
-TRIES_MAX: Final = 5  # of one page, where segments are deleted or rewritten meanwhile
-LAST_ROW: Final = 1 << 31  # above every row of a record
-NOTHING: Final[Key] = (0, 0, -2)  # below everything
+LIMIT_MAX: Final = 10_000  # maximum number of rows in a page
+# read limit for a page of raw values; the page ends early when it is reached
+PAGE_BYTES_MAX: Final = 32 << 20
+PAGES_AHEAD: Final = 8  # pages of aggregates that are computed in one pass
+TRIES_MAX: Final = 5  # attempts per page if segments are deleted or rewritten during the read
+LAST_ROW: Final = 1 << 31  # greater than any row number of a record
+NOTHING: Final[Key] = (0, 0, -2)  # sorts before every key
 
 Pages: TypeAlias = "Generator[None, None, Page]"
-"""Work in steps: each `next` reads a bounded piece; what it returns in the end is the page."""
+"""A generator that reads a bounded amount on each `next`, and finally returns the page."""
 
 
 class HistoryError(GatewayError):
-    """A question that cannot be answered as it was asked."""
+    """A history query is invalid or cannot be completed as requested."""
 
 
 class RunningEpoch(msgspec.Struct, frozen=True):
-    """What is known of the present: values of the running epoch hold until `wall_ns`; epoch 0: none runs."""
+    """The current run: its values are valid until `wall_ns`. Epoch 0 means that no run is active."""
 
     wall_ns: int
     epoch: int
 
 
 class Historian:
-    """Made for one worker thread; what it reads is written meanwhile by others."""
+    """Runs history queries on one worker thread, while other threads write to the journal."""
 
     def __init__(
         self,
@@ -76,58 +77,58 @@ class Historian:
         filesystem: FileSystem,
         report: Callable[[str, Damage], None],
     ) -> None:
-        """`report(lane, damage)` is told about damage, from the thread that reads."""
+        """Initialise the historian. `report(lane, damage)` is called on the reading thread for corrupt data."""
         self._lanes = lanes
         self._filesystem = filesystem
         self._report = report
-        self._layouts = Layouts()  # of its own: the journal's belong to other threads
+        self._layouts = Layouts()  # a separate instance, because the journal's belongs to other threads
         self._findings = FindingsByQuestion()
         self._known_dates: OrderedDict[
             tuple[str, int], tuple[SegmentIndex, tuple[Boot, ...], SegmentIndex]
         ] = OrderedDict()
 
-    def ask(self, question: Question, now: RunningEpoch) -> Pages:
-        """One page. Raises `HistoryError` and `StorageError` from the steps."""
-        if question.to_ns <= question.from_ns:
+    def ask(self, query: Question, now: RunningEpoch) -> Pages:
+        """Return a generator that computes one page. Its steps raise `HistoryError` and `StorageError`."""
+        if query.to_ns <= query.from_ns:
             raise HistoryError("the time asked for ends before it begins")
-        if not 0 < question.limit <= LIMIT_MAX:
-            raise HistoryError(f"limit: found {question.limit}, expected 1 to {LIMIT_MAX}")
-        return self._guarded(question, now)
+        if not 0 < query.limit <= LIMIT_MAX:
+            raise HistoryError(f"limit: found {query.limit}, expected 1 to {LIMIT_MAX}")
+        return self._guarded(query, now)
 
-    def _guarded(self, question: Question, now: RunningEpoch) -> Pages:
-        work = self._values if question.every_ns is None else self._buckets
+    def _guarded(self, query: Question, now: RunningEpoch) -> Pages:
+        work = self._values if query.every_ns is None else self._buckets
         try:
             for _ in range(TRIES_MAX):
                 with contextlib.suppress(SegmentGone):
-                    page = yield from work(question, now)
+                    page = yield from work(query, now)
                     if not page.after:
-                        self._findings.forget(question.wanted)
+                        self._findings.forget(query.wanted)
                     return page
         except OSError as error:
             raise StorageError(f"{error.filename or 'history'}: cannot read: {error.strerror}") from error
         raise HistoryError("the journal changes faster than it can be read: ask again, or for less")
 
-    def _scan(self, lane: HistoryLane, question: Question) -> LaneScan:
+    def _scan(self, lane: HistoryLane, query: Question) -> LaneScan:
         return LaneScan(
             lane,
             filesystem=self._filesystem,
             layouts=self._layouts,
-            wanted=question.wanted,
-            picks=self._findings.of(question.wanted).picks,
+            wanted=query.wanted,
+            picks=self._findings.of(query.wanted).picks,
             report=self._report,
-            recorded_from_ns=question.recorded_from_ns,
+            recorded_from_ns=query.recorded_from_ns,
         )
 
     # Raw values
 
-    def _values(self, question: Question, now: RunningEpoch) -> Pages:
-        after = _key(question.after)
-        low, high = question.from_ns, question.to_ns
-        known = yield from self._known()
-        scans = [self._scan(lane, question) for lane in self._lanes]
-        sources: list[Iterator[Item | None]] = [iter(off_gaps(merged_runs(known.values())))]
+    def _values(self, query: Question, now: RunningEpoch) -> Pages:
+        after = _key(query.after)
+        low, high = query.from_ns, query.to_ns
+        segments_by_lane = yield from self._known()
+        scans = [self._scan(lane, query) for lane in self._lanes]
+        sources: list[Iterator[Item | None]] = [iter(off_gaps(merged_runs(segments_by_lane.values())))]
         for lane, scan in zip(self._lanes, scans, strict=True):
-            recent = recorded_since(known[lane.name], question.recorded_from_ns)
+            recent = recorded_since(segments_by_lane[lane.name], query.recorded_from_ns)
             parts = touching(recent, low, high, after[:2])
             sources.append(read_parts(scan, parts, min(high, now.wall_ns)))
         rows: list[Sample | Gap] = []
@@ -144,163 +145,173 @@ class Historian:
                     continue
                 for row in distinct.take(item):
                     if row.key > after and _is_in(row, low, high):
-                        if len(rows) == question.limit:
+                        if len(rows) == query.limit:
                             return Page(rows=rows, after=_token(rows[-1].key))
                         rows.append(row)
         return Page(rows=rows, after="")
 
     # Aggregates
 
-    def _buckets(self, question: Question, now: RunningEpoch) -> Pages:
-        every_ns = question.every_ns
+    def _buckets(self, query: Question, now: RunningEpoch) -> Pages:
+        every_ns = query.every_ns
         if every_ns is None or every_ns <= 0:
             raise HistoryError("every: expected a duration above 0")
-        from_ns = question.from_ns
-        if question.after:
-            from_ns = _time(question.after)
-            asked = Spans(question.from_ns, question.to_ns, every_ns, question.calendar)
-            if not asked.from_ns < from_ns < asked.to_ns or asked.bounds(asked.index(from_ns))[0] != from_ns:
-                raise HistoryError(f"after: found {question.after!r}, expected that of the answer before")
-        findings = self._findings.of(question.wanted)
-        key = PageKey(
-            question.after, question.to_ns, every_ns, question.functions, question.limit, question.calendar
-        )
+        from_ns = query.from_ns
+        if query.after:
+            from_ns = _time(query.after)
+            requested = Spans(query.from_ns, query.to_ns, every_ns, query.calendar)
+            if (
+                not requested.from_ns < from_ns < requested.to_ns
+                or requested.bounds(requested.index(from_ns))[0] != from_ns
+            ):
+                raise HistoryError(f"after: found {query.after!r}, expected that of the answer before")
+        findings = self._findings.of(query.wanted)
+        key = PageKey(query.after, query.to_ns, every_ns, query.functions, query.limit, query.calendar)
         ready = findings.page(key, now.wall_ns)
         if ready is not None:
             return Page(rows=ready[0], after=ready[1])
-        known = yield from self._known()
-        whole = Spans(from_ns, question.to_ns, every_ns, question.calendar)
-        scans = {lane.name: self._scan(lane, question) for lane in self._lanes}
+        segments_by_lane = yield from self._known()
+        all_spans = Spans(from_ns, query.to_ns, every_ns, query.calendar)
+        scans = {lane.name: self._scan(lane, query) for lane in self._lanes}
         names: set[str] = set()
         for lane in self._lanes:
-            for segment, places in around(known[lane.name], from_ns, question.to_ns):
-                found = findings.names(segment, places)
-                if found is None:
-                    found = findings.note_names(segment, places, scans[lane.name].names(segment, places))
+            for segment, segment_index in around(segments_by_lane[lane.name], from_ns, query.to_ns):
+                segment_names = findings.names(segment, segment_index)
+                if segment_names is None:
+                    segment_names = findings.note_names(
+                        segment, segment_index, scans[lane.name].names(segment, segment_index)
+                    )
                     yield
-                names |= found
+                names |= segment_names
         self._check(names)
-        runs = merged_runs(known.values())
-        if now.epoch in runs:  # a run that says nothing new still goes on
+        runs = merged_runs(segments_by_lane.values())
+        if now.epoch in runs:  # the current run lasts until now, even without new records
             runs[now.epoch] = Run(now.epoch, runs[now.epoch].first_ns, now.wall_ns)
-        of_page = max(1, question.limit // max(1, len(names)))
-        count = min(whole.count, of_page)
-        if question.after and all(
-            in_order(own, from_ns, question.to_ns) and is_within_runs(own, runs) for own in known.values()
+        of_page = max(1, query.limit // max(1, len(names)))
+        count = min(all_spans.count, of_page)
+        if query.after and all(
+            in_order(lane_segments, from_ns, query.to_ns) and is_within_runs(lane_segments, runs)
+            for lane_segments in segments_by_lane.values()
         ):
-            # Who asks for a second page wants them all: one pass is for several.
-            count = _together(whole, of_page, runs)
-        spans = Spans(from_ns, whole.bounds(count - 1)[1], every_ns, question.calendar)
+            # A client that requests a second page will want the rest, so compute several in one pass.
+            count = _together(all_spans, of_page, runs)
+        spans = Spans(from_ns, all_spans.bounds(count - 1)[1], every_ns, query.calendar)
         tracks: dict[str, Track] = {}
         for lane in self._lanes:
             yield from LaneAggregation(
                 lane.name,
                 scan=scans[lane.name],
-                known=known[lane.name],
+                known=segments_by_lane[lane.name],
                 spans=spans,
-                upto_ns=question.to_ns,
+                upto_ns=query.to_ns,
                 runs=runs,
                 findings=findings,
                 names=frozenset(names),
-                functions=tuple([function.name for function in question.functions]),
-                own_ns=question.own_ns,
-                continues=question.continues or not question.own_ns,
+                functions=tuple([function.name for function in query.functions]),
+                own_ns=query.own_ns,
+                continues=query.continues or not query.own_ns,
             ).feed(tracks)
-        _check_types(question, [track.point for track in tracks.values()])
+        _check_types(query, [track.point for track in tracks.values()])
         for track in tracks.values():
             if track.held is not None:
                 track.hold_until(last_sign(track.held, runs))
         pages: dict[PageKey, tuple[Sequence[Bucket], str]] = {}
-        after = question.after
-        ordered = [track for _name, track in sorted(tracks.items()) if track.is_known or not question.own_ns]
+        after = query.after
+        ordered = [track for _name, track in sorted(tracks.items()) if track.is_known or not query.own_ns]
         for first in range(0, count, of_page):
             last = min(first + of_page, count)
-            end_ns = whole.bounds(last - 1)[1]
-            told = [track for track in ordered if track.since_ns < end_ns or count <= of_page]
-            rows = [track.bucket(index) for index in range(first, last) for track in told]
+            end_ns = all_spans.bounds(last - 1)[1]
+            page_tracks = [track for track in ordered if track.since_ns < end_ns or count <= of_page]
+            rows = [track.bucket(index) for index in range(first, last) for track in page_tracks]
             key = msgspec.structs.replace(key, after=after)
-            after = "" if last == whole.count else str(end_ns)
+            after = "" if last == all_spans.count else str(end_ns)
             pages[key] = rows, after
-        own, after = pages.pop(next(iter(pages)))
+        first_rows, after = pages.pop(next(iter(pages)))
         findings.note_pages(pages, now.wall_ns)
-        return Page(rows=own, after=after)
+        return Page(rows=first_rows, after=after)
 
     @staticmethod
     def _check(names: set[str]) -> None:
         if len(names) > LIMIT_MAX:
             raise HistoryError(f"{len(names)} points match, at most {LIMIT_MAX} are aggregated at once")
 
-    def _dated(self, lane: HistoryLane, segment: Segment, places: SegmentIndex) -> SegmentIndex:
-        """By the boots that are known now. Kept, since each question wants it of every segment."""
+    def _dated(self, lane: HistoryLane, segment: Segment, segment_index: SegmentIndex) -> SegmentIndex:
+        """Return a segment's index with times corrected by the known boots.
+
+        Cached, since every query needs it.
+        """
         if lane.boots is None:
-            return places
+            return segment_index
         key, boots = (lane.name, segment.index), lane.boots.known
-        known = self._known_dates.get(key)
-        if known is not None and known[0] is places and known[1] is boots:
-            return known[2]
-        dated = places.dated(lane.boots.started_ns)
-        if dated is places:
+        cached = self._known_dates.get(key)
+        if cached is not None and cached[0] is segment_index and cached[1] is boots:
+            return cached[2]
+        dated = segment_index.dated(lane.boots.started_ns)
+        if dated is segment_index:
             self._known_dates.pop(key, None)
-            return places
-        self._known_dates[key] = places, boots, dated
+            return segment_index
+        self._known_dates[key] = segment_index, boots, dated
         if len(self._known_dates) > DECODED_MAX:
             self._known_dates.popitem(last=False)
         return dated
 
-    # What stands where
+    # Segment indexes
 
     def _known(self) -> Generator[None, None, dict[str, Known]]:
-        """Every segment with its places. One of an older version is read for it, once."""
-        found: dict[str, Known] = {}
+        """Return all segments with their indexes, by lane.
+
+        A segment from an older version is read once to index it.
+        """
+        segments_by_lane: dict[str, Known] = {}
         for lane in self._lanes:
-            own: Known = []
+            lane_segments: Known = []
             for segment in lane.log.segments():
-                places = lane.places.of(segment)
-                if places is None and segment.committed:
+                segment_index = lane.places.of(segment)
+                if segment_index is None and segment.committed:
                     try:
-                        places = lane.places.read(self._filesystem, segment)
+                        segment_index = lane.places.read(self._filesystem, segment)
                     except FileNotFoundError:
                         continue
                     yield
-                if places is not None:
-                    own.append((segment, self._dated(lane, segment, places)))
-            found[lane.name] = own
+                if segment_index is not None:
+                    lane_segments.append((segment, self._dated(lane, segment, segment_index)))
+            segments_by_lane[lane.name] = lane_segments
             yield
-        return found
+        return segments_by_lane
 
 
-def _check_types(question: Question, points: Sequence[Point]) -> None:
-    """Reject a function of switches if none of the points is one."""
-    if question.own_ns or question.after:
+def _check_types(query: Question, points: Sequence[Point]) -> None:
+    """Reject a function of boolean values if none of the points is boolean."""
+    if query.own_ns or query.after:
         return
-    name = next((function.name for function in question.functions if function.name in OVER_TRUTH), None)
+    name = next((function.name for function in query.functions if function.name in OVER_TRUTH), None)
     if name is not None and points and all(point.type is not ValueType.BOOL for point in points):
-        found = f"{name} of {points[0].name}, which is {points[0].type.value}"
-        raise HistoryError(f"with: found {found}, expected what is true or false")
+        description = f"{name} of {points[0].name}, which is {points[0].type.value}"
+        raise HistoryError(f"with: found {description}, expected what is true or false")
 
 
-def _together(whole: Spans, of_page: int, runs: Mapping[int, Run]) -> int:
-    """How many spans one pass is for: some pages, as long as what holds at their beginnings is of one run."""
-    epoch, count = first_epoch(runs, whole.from_ns), of_page
-    while epoch is not None and count < min(whole.count, of_page * PAGES_AHEAD):
-        if first_epoch(runs, whole.bounds(count)[0]) != epoch:
+def _together(all_spans: Spans, of_page: int, runs: Mapping[int, Run]) -> int:
+    """Return how many spans to compute in one pass: several pages, as long as they all start in the same run."""
+    epoch, count = first_epoch(runs, all_spans.from_ns), of_page
+    while epoch is not None and count < min(all_spans.count, of_page * PAGES_AHEAD):
+        if first_epoch(runs, all_spans.bounds(count)[0]) != epoch:
             break
         count += of_page
-    return min(count, whole.count)
+    return min(count, all_spans.count)
 
 
 class _Merged:
-    """Items of all sources in the order of recording; None where one of them pauses."""
+    """Merges the items of all sources in recording order, and yields None when a source pauses."""
 
     def __init__(self, sources: Sequence[Iterator[Item | None]], scans: Sequence[LaneScan | None]) -> None:
         self._sources = sources
         self._scans = scans
         self._heads: list[tuple[Key, int, Item]] = []
-        self._open = set(range(len(sources)))  # no head and not at its end
+        self._open = set(range(len(sources)))  # sources that are not exhausted and have no item in the heap
 
     def items(self) -> Generator[Item | None, None, None]:
         while self._open or self._heads:
-            for number in sorted(self._open):  # in turns, so that all of them come on
+            for number in sorted(self._open):  # round-robin, so that all sources make progress
                 yield from self._advance(number)
             if self._heads and not self._open:
                 _, number, item = heapq.heappop(self._heads)
@@ -308,14 +319,14 @@ class _Merged:
                 yield item
 
     def reached(self) -> Key:
-        """Nothing that comes is at or below this."""
+        """Return a key that is lower than that of every remaining item."""
         reads = [scan.position for number in self._open if (scan := self._scans[number]) is not None]
         keys = [(*position, LAST_ROW) for position in reads]
         keys += [(epoch, seq, row - 1) for (epoch, seq, row), _number, _item in self._heads]
         return min(keys, default=NOTHING)
 
     def _advance(self, number: int) -> Generator[None, None, None]:
-        """Until it pauses, has something, or ends."""
+        """Read a source until it pauses, produces an item or ends."""
         for item in self._sources[number]:
             if item is None:
                 yield

@@ -1,4 +1,4 @@
-"""What reading the end of a lane tells at start: cursors, streams, the running time, the highest epoch."""
+"""The state recovered from the end of a lane at startup: cursors, streams, running time and highest epoch."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from gateway.pipeline.journal.codec import CursorsNote, RecordType
 
 
 class History:
-    """Fed with every record that had to be read."""
+    """Collects the lane's state from the records that are read during recovery."""
 
     def __init__(self) -> None:
         self.epoch_max = 0
@@ -23,13 +23,13 @@ class History:
         self.counts: dict[int, Counter[int]] = {}  # segment index → stream tag → records
         self.stream_names: dict[int, str] = {}
         self.boots: tuple[Boot, ...] = ()
-        self.unreadable = 0  # control records with a sound checksum that say nothing we know
+        self.unreadable = 0  # control records with a valid checksum that cannot be decoded
         self._boot_id = ""
         self._monotonic_ns = 0
         self._elapsed_ns = 0
 
     def visit(self, segment: Segment, entry: Entry) -> None:
-        """One more record, in order."""
+        """Process the next record."""
         self.epoch_max = max(self.epoch_max, entry.position[0])
         if entry.stream:
             counts = self.counts.get(segment.index)
@@ -48,9 +48,9 @@ class History:
             self.cursors_at = entry.position
             self._time(self.cursors.elapsed_ns, self.cursors.monotonic_ns)
         elif entry.type == RecordType.EPOCH:
-            note = codec.decode_epoch(entry.body)
-            self._boot_id = note.boot_id
-            self._time(note.elapsed_ns, note.monotonic_ns)
+            epoch_record = codec.decode_epoch(entry.body)
+            self._boot_id = epoch_record.boot_id
+            self._time(epoch_record.elapsed_ns, epoch_record.monotonic_ns)
         elif entry.type == RecordType.BOOTS:
             self.boots = codec.decode_boots(entry.body).boots
         elif entry.type == RecordType.STREAM:
@@ -58,7 +58,7 @@ class History:
             self.stream_names[tag] = name
 
     def adopt(self, older: History) -> None:
-        """Take from an older segment what the newer ones did not say."""
+        """Fill in state that the newer segments lack from an older segment."""
         self.cursors, self.cursors_at = older.cursors, older.cursors_at
         self.counts.update(older.counts)
         self.boots = self.boots or older.boots
@@ -74,21 +74,24 @@ class History:
         self._monotonic_ns = monotonic_ns
 
     def elapsed_ns(self, *, boot_id: str, monotonic_ns: int) -> int:
-        """Running time by now. Time with the machine off is not counted: nothing ages by mistake."""
+        """Return the journal's current running time.
+
+        Time with the machine off is excluded, so no data expires by mistake.
+        """
         since = monotonic_ns - self._monotonic_ns if boot_id == self._boot_id else 0
         return self._elapsed_ns + max(0, since)
 
     def stream_counts(self, segment: Segment) -> dict[str, int]:
-        """Records of each stream in a segment, from its footer or from having read it."""
+        """Return a segment's record count for each stream, from its scan or its footer."""
         counted = self.counts.get(segment.index)
         if counted is not None:
             return {self.stream_names.get(tag, f"#{tag:08x}"): count for tag, count in counted.items()}
-        note = segment_note(segment)
-        return note.counts if note is not None else {}
+        metadata = segment_note(segment)
+        return metadata.counts if metadata is not None else {}
 
 
 def segment_note(segment: Segment) -> codec.SegmentNote | None:
-    """What its footer says, None where it has none."""
+    """Return the metadata in a segment's footer, or None if it is absent or invalid."""
     try:
         return codec.decode_segment(segment.note) if segment.note else None
     except msgspec.DecodeError:

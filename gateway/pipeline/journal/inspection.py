@@ -1,7 +1,7 @@
-"""Looks at a journal's directory without taking part: nothing is locked, cut, written or begun anew.
+"""Read-only inspection of a journal directory: nothing is locked, truncated, written or created.
 
-Made for a stopped gateway and good for a running one too: what is being written at that moment is then the
-unfinished end, and a file that is deleted meanwhile is left out.
+It is meant for a stopped gateway, but also works on a running one. A write in progress then appears as a torn
+tail, and files that are deleted meanwhile are skipped.
 """
 
 from __future__ import annotations
@@ -29,46 +29,46 @@ _READ_BYTES: Final = 1 << 20
 
 
 class LaneView(msgspec.Struct):
-    """The segments of one lane as they were when it was looked at."""
+    """A snapshot of the segments of one lane."""
 
     priority: Priority
-    files: list[Segment]  # all of them sealed as far as a reader is concerned
-    cursors: CursorsNote | None  # as they were saved last
-    unsealed: int  # segments without a footer: the one being written, or left so by a crash
-    torn: Damage | None  # the unfinished end of the last segment
-    damage: list[Damage]  # found in segments that had to be read, and by `records`
-    missing: list[Missing] = []  # was there once, and the next start will say so
+    files: list[Segment]  # all marked as sealed, for the purposes of a reader
+    cursors: CursorsNote | None  # the most recently saved cursors
+    unsealed: int  # segments without a footer: the active one, or left by a crash
+    torn: Damage | None  # the incomplete tail of the last segment
+    damage: list[Damage]  # corruption found in scanned segments and by `records`
+    missing: list[Missing] = []  # records that have disappeared; the next startup reports them
 
     @property
     def name(self) -> str:
-        """As in the status and in metrics."""
+        """The lane's name, as used in the status and in metrics."""
         return self.priority.name.lower()
 
     @property
     def size_bytes(self) -> int:
-        """On disk."""
+        """Total size of the lane's segments on disk."""
         return sum(segment.size for segment in self.files)
 
     @property
     def last(self) -> Position:
-        """Of the newest record, (0, 0) where there is none."""
+        """Position of the newest record, or (0, 0) if there is none."""
         return max((segment.last for segment in self.files), default=(0, 0))
 
     def segments(self) -> tuple[Segment, ...]:
-        """What a `Reader` asks of a log."""
+        """Return the segments, as a `Reader` expects from a log."""
         return tuple(self.files)
 
     def records(self, filesystem: FileSystem, *, after: Position = (0, 0)) -> Iterator[Record]:
-        """Every readable record behind a position, in order; what is damaged is added to `damage`.
+        """Yield all readable records after a position, in order, and add any corruption to `damage`.
 
-        Raises `StorageError` where the disk cannot be read.
+        Raises `StorageError` if the disk cannot be read.
         """
-        known = {(damage.segment, damage.offset) for damage in self.damage}
+        reported = {(damage.segment, damage.offset) for damage in self.damage}
         if self.torn is not None:
-            known.add((self.torn.segment, self.torn.offset))
+            reported.add((self.torn.segment, self.torn.offset))
 
         def report(_segment: str, damage: Damage) -> None:
-            if (damage.segment, damage.offset) not in known:
+            if (damage.segment, damage.offset) not in reported:
                 self.damage.append(damage)
 
         reader = Reader(
@@ -82,10 +82,10 @@ class LaneView(msgspec.Struct):
 
 
 def journal_directory(directory: Path) -> Path:
-    """`directory` itself, or the journal in a gateway's state directory. Raises `StorageError`."""
-    for found in (directory / "journal", directory):
-        if any((found / lane.name.lower()).is_dir() for lane in Priority):
-            return found
+    """Return the journal directory, given either it or a gateway's state directory. Raises `StorageError`."""
+    for candidate in (directory / "journal", directory):
+        if any((candidate / lane.name.lower()).is_dir() for lane in Priority):
+            return candidate
     lanes = " or ".join(lane.name.lower() for lane in Priority)
     raise StorageError(
         f"{directory}: no journal here: expected a state directory with `journal` in it, or the journal's own"
@@ -94,18 +94,20 @@ def journal_directory(directory: Path) -> Path:
 
 
 def look(directory: Path, filesystem: FileSystem) -> list[LaneView]:
-    """Every lane of a journal, the most urgent first. Reads footers, and whole segments without one.
+    """Return a view of each lane, highest priority first.
 
-    Raises `StorageError`: it cannot be read, or its format is newer than this program.
+    Reads the footers, and scans segments that have none.
+
+    Raises `StorageError` if the journal cannot be read or its format is newer than this program.
     """
     lanes = sorted(Priority, reverse=True)
     try:
         epoch = max(NumberFile(directory / "epoch", filesystem=filesystem).read())
-        found = [_look(lane, directory / lane.name.lower(), filesystem, epoch) for lane in lanes]
+        views = [_look(lane, directory / lane.name.lower(), filesystem, epoch) for lane in lanes]
     except OSError as error:
-        where = error.filename or directory
-        raise StorageError(f"{where}: cannot read: {error.strerror or error}") from error
-    return [view for view in found if view is not None]
+        path = error.filename or directory
+        raise StorageError(f"{path}: cannot read: {error.strerror or error}") from error
+    return [view for view in views if view is not None]
 
 
 def _look(priority: Priority, directory: Path, filesystem: FileSystem, epoch: int) -> LaneView | None:
@@ -122,7 +124,7 @@ def _look(priority: Priority, directory: Path, filesystem: FileSystem, epoch: in
     for number, (_, name) in enumerate(names, 1):
         try:
             file = filesystem.open_read(directory / name)
-        except FileNotFoundError:  # the gateway runs, and everybody has passed it
+        except FileNotFoundError:  # a running gateway deleted it after all cursors had passed it
             continue
         try:
             size = file.size()
@@ -133,12 +135,12 @@ def _look(priority: Priority, directory: Path, filesystem: FileSystem, epoch: in
                 index, salt = parse_name(name) or (0, 0)
                 start = after if header is None else header
                 segment = Segment(path=directory / name, index=index, salt=salt, after=start, last=start)
-                found, _ = scan(file, segment, history.visit)
+                damage, _ = scan(file, segment, history.visit)
                 view.unsealed += 1
-                if number == len(names) and found and found[-1].before is None:
-                    view.torn = found.pop()
+                if number == len(names) and damage and damage[-1].before is None:
+                    view.torn = damage.pop()
                     segment.size = segment.committed = view.torn.offset
-                view.damage += found
+                view.damage += damage
         finally:
             file.close()
         segment.sealed = True

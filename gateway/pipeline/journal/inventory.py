@@ -1,4 +1,4 @@
-"""What each segment of a lane holds, told beside the lane: so a file that is gone is missed."""
+"""An inventory of a lane's segments, stored separately so that missing files are detected."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ from gateway.pipeline.journal.codec import CursorNote
 
 
 class Content(msgspec.Struct, array_like=True, frozen=True):
-    """What was durable in one segment, at least."""
+    """The records that are known to have been durable in one segment."""
 
     name: str
     after: Position
     last: Position
-    first_time_ns: int = 0  # of its records, 0 where it has none
+    first_time_ns: int = 0  # time of the first record; 0 if there is none
     last_time_ns: int = 0
-    records: dict[str, int] = {}  # by stream
-    values: dict[str, int] = {}  # by stream; none where an earlier run wrote them
+    records: dict[str, int] = {}  # record counts by stream
+    values: dict[str, int] = {}  # value counts by stream; empty if an earlier run wrote them
 
 
 class Waiting(msgspec.Struct, array_like=True, frozen=True):
-    """A cursor as it was saved in the log, and how many records it had not passed yet; never too few."""
+    """A saved cursor, and an upper bound for the number of its undelivered records."""
 
     cursor: CursorNote
     records: int
 
 
 class Newest(msgspec.Struct, array_like=True, frozen=True):
-    """The segment that was written last."""
+    """The inventory entry of the most recently written segment."""
 
     epoch: int
     content: Content
@@ -41,7 +41,10 @@ class Newest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Inventory(msgspec.Struct, array_like=True, frozen=True):
-    """Every segment of a lane. `gaps`: places between two of them where others are missing, told already."""
+    """All segments of a lane.
+
+    `gaps` lists the ranges missing between segments that have already been reported.
+    """
 
     epoch: int
     segments: tuple[Content, ...]
@@ -49,71 +52,79 @@ class Inventory(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Missing(msgspec.Struct, frozen=True, kw_only=True):
-    """Records that were durable and are not there any more: those above `after`, up to `upto`."""
+    """A range (after, upto] of records that were durable and have disappeared."""
 
-    name: str  # of the file; of the one behind it where nobody knows the name
+    name: str  # the file's name, or that of the next file if it is unknown
     after: Position
     upto: Position
     reason: str
     first_time_ns: int = 0
     last_time_ns: int = 0
-    records: dict[str, int] | None = None  # by stream, at least; None where nobody knows
+    records: dict[str, int] | None = None  # minimum counts by stream; None if unknown
     values: dict[str, int] = {}
 
     @property
     def count(self) -> int:
-        """Records, at least one."""
+        """Number of missing records, at least 1."""
         return max(1, sum((self.records or {}).values()))
 
     def count_of(self, streams: Iterable[str]) -> int:
-        """Records of these streams; where nobody knows, one, so that it is not passed over."""
+        """Return the number of missing records of these streams; 1 if unknown, so that the loss is not
+        overlooked.
+        """
         return 1 if self.records is None else sum(self.records.get(stream, 0) for stream in streams)
 
     def __str__(self) -> str:
-        where = f"records after {_place(self.after)} up to {_place(self.upto)}"
+        range_text = f"records after {_place(self.after)} up to {_place(self.upto)}"
         if self.records is None:
-            return f"{self.name}: {self.reason}: {where}; how many is not known"
+            return f"{self.name}: {self.reason}: {range_text}; how many is not known"
         total = sum(self.records.values())
         times = f", recorded {_time(self.first_time_ns)} to {_time(self.last_time_ns)}" if total else ""
         values = f" with {sum(self.values.values())} values" if self.values else ""
-        each = "; ".join(f"{count} for {stream!r}" for stream, count in sorted(self.records.items()) if count)
-        return f"{self.name}: {self.reason}: {total} records{values}{times}, {where}" + (
-            f": {each}" if each else ""
+        per_stream = "; ".join(
+            f"{count} for {stream!r}" for stream, count in sorted(self.records.items()) if count
+        )
+        return f"{self.name}: {self.reason}: {total} records{values}{times}, {range_text}" + (
+            f": {per_stream}" if per_stream else ""
         )
 
 
 def missing(
     segments: Sequence[Segment],
-    known: Inventory | None,
+    inventory: Inventory | None,
     *,
     first: int,
     counts: Callable[[Segment], Mapping[str, int]],
 ) -> list[Missing]:
-    """What was there and is not.
+    """Compare the segments with the inventory, and return the missing ranges.
 
-    `first`: older segments were deleted on purpose. `counts`: records of a segment by stream.
+    Segments before index `first` were deleted on purpose. `counts` returns a segment's record counts by
+    stream.
     """
-    found: list[Missing] = []
-    for content in () if known is None else known.segments:
+    losses: list[Missing] = []
+    for content in () if inventory is None else inventory.segments:
         cover = parse_cover(content.name)
         if cover is None or cover.upto < first:
             continue
-        there = next((one for one in segments if one.cover.index <= cover.index <= one.cover.upto), None)
-        if there is None:
-            found.append(_gone(content))
-        elif there.cover.generation <= cover.generation and there.last < content.last:
-            found.append(_shorter(content, there, counts(there)))
-    told = () if known is None else known.gaps
+        existing = next(
+            (segment for segment in segments if segment.cover.index <= cover.index <= segment.cover.upto),
+            None,
+        )
+        if existing is None:
+            losses.append(_gone(content))
+        elif existing.cover.generation <= cover.generation and existing.last < content.last:
+            losses.append(_shorter(content, existing, counts(existing)))
+    reported = () if inventory is None else inventory.gaps
     for older, newer in itertools.pairwise(segments):
         gap = (older.last, newer.after)
-        if gap[0] < gap[1] and gap not in told and not any(_is_within(one, gap) for one in found):
+        if gap[0] < gap[1] and gap not in reported and not any(_is_within(loss, gap) for loss in losses):
             reason = f"no file has what stood between it and {older.name}"
-            found.append(Missing(name=newer.name, after=gap[0], upto=gap[1], reason=reason))
-    return found
+            losses.append(Missing(name=newer.name, after=gap[0], upto=gap[1], reason=reason))
+    return losses
 
 
 def gaps_of(segments: Sequence[Segment]) -> tuple[tuple[Position, Position], ...]:
-    """Where something is missing between two of them."""
+    """Return the position ranges that are missing between consecutive segments."""
     return tuple((a.last, b.after) for a, b in itertools.pairwise(segments) if a.last < b.after)
 
 
@@ -130,21 +141,21 @@ def _gone(content: Content) -> Missing:
     )
 
 
-def _shorter(content: Content, there: Segment, records: Mapping[str, int]) -> Missing:
+def _shorter(content: Content, existing: Segment, records: Mapping[str, int]) -> Missing:
     left = {stream: count - records.get(stream, 0) for stream, count in content.records.items()}
     return Missing(
         name=content.name,
-        after=there.last,
+        after=existing.last,
         upto=content.last,
         reason="the file is shorter than it was, or an older copy",
-        first_time_ns=there.last_time_ns or content.first_time_ns,
+        first_time_ns=existing.last_time_ns or content.first_time_ns,
         last_time_ns=content.last_time_ns,
         records={stream: max(0, count) for stream, count in left.items()},
     )
 
 
-def _is_within(one: Missing, gap: tuple[Position, Position]) -> bool:
-    return one.after < gap[1] and one.upto > gap[0]
+def _is_within(loss: Missing, gap: tuple[Position, Position]) -> bool:
+    return loss.after < gap[1] and loss.upto > gap[0]
 
 
 def _place(position: Position) -> str:

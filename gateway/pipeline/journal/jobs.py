@@ -1,4 +1,4 @@
-"""Long file work of a journal that nobody waits for, one piece at a time for each lane."""
+"""Runs a journal's long file operations in the background, one at a time for each lane."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ T = TypeVar("T")
 
 
 class Writing(enum.Enum):
-    """Who does the file work."""
+    """The thread on which file I/O runs."""
 
-    THREAD = "thread"  # one thread for each lane, and one more while a backlog is made thinner
-    CALLER = "caller"  # whoever calls `commit`: tests and virtual time
+    THREAD = "thread"  # one thread per lane, and another while a backlog is thinned
+    CALLER = "caller"  # the caller of `commit`; for tests and virtual time
 
 
 class Jobs:
-    """`submit`, `step` and `close` are for the owner's thread."""
+    """Runs background jobs. Call `submit`, `step` and `close` only on the owner's thread."""
 
     def __init__(self, writing: Writing, notify: Notify) -> None:
         self._writing = writing
@@ -31,18 +31,18 @@ class Jobs:
         self._is_closing = False
 
     def is_closing(self) -> bool:
-        """Whether work that can be done again later should end now. From any thread."""
+        """Return whether jobs that can be repeated later should stop now. Thread-safe."""
         return self._is_closing
 
     def submit(
         self, work: Callable[[], T], *, done: Callable[[T], None], failed: Callable[[Exception], None]
     ) -> None:
-        """Carry out `work` and call exactly one of the callbacks on the owner's thread."""
+        """Run `work`, then call exactly one of the callbacks on the owner's thread."""
 
         def run() -> None:
             try:
                 result = work()
-            except Exception as error:  # noqa: BLE001 - the owner is told, whatever it is
+            except Exception as error:  # noqa: BLE001 - every error is passed to the owner
                 reason = error
                 self._notify(lambda: failed(reason))
             else:
@@ -57,12 +57,12 @@ class Jobs:
         thread.start()
 
     def step(self) -> None:
-        """Do what waits, where the caller does the file work."""
+        """Run the queued jobs. Only `Writing.CALLER` queues any."""
         for _ in range(len(self._waiting)):
             self._waiting.popleft()()
 
     def close(self) -> None:
-        """Wait for what is under way, which hears of it by `is_closing`."""
+        """Signal running jobs through `is_closing`, and wait for them to finish."""
         self._is_closing = True
         self.step()
         for thread in self._threads:

@@ -1,4 +1,4 @@
-"""The durable log of everything accepted: lanes by priority, cursors for those who deliver it."""
+"""The durable log of all accepted batches, with a lane for each priority and a cursor for each consumer."""
 
 from __future__ import annotations
 
@@ -34,35 +34,39 @@ from gateway.pipeline.journal.retention import ReferencedFiles, Retention
 from gateway.pipeline.journal.settings import JournalSettings
 from gateway.pipeline.journal.stats import JournalStats, lane_stats
 
-QUARANTINE_LISTED_MAX: Final = 256  # places of damage listed; beyond it they are only counted
-_QUARANTINE_KNOWN_MAX: Final = 65536  # places remembered so that two readers do not count one twice
+QUARANTINE_LISTED_MAX: Final = 256  # corrupt ranges that are listed; further ones are only counted
+_QUARANTINE_KNOWN_MAX: Final = 65536  # corrupt ranges remembered, so that two readers do not count one twice
 
 
 class Recovery(msgspec.Struct, frozen=True, kw_only=True):
-    """What `open` found and did."""
+    """The result of the recovery that `open` performs."""
 
-    epoch: int  # the new one
+    epoch: int  # the epoch of the new run
     lanes: tuple[LaneRecovery, ...]
-    messages: tuple[str, ...]  # what a person should know, empty after a clean stop
+    messages: tuple[str, ...]  # messages for the operator; empty after a clean shutdown
 
     @property
     def damage(self) -> list[Damage]:
-        """Every damaged range found so far; readers may find more in segments not read yet."""
+        """All corrupt ranges found so far. Readers may find more in segments that have not been read yet."""
         return [damage for lane in self.lanes for damage in lane.damage]
 
 
 def system_boot_id() -> str:
-    """Linux's name for the time since the machine was switched on."""
+    """Return the Linux boot ID, which changes with every boot."""
     return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
 
 
 class Journal:
-    """`open` (blocking) before the loop starts, then everything else on its thread, `close` before it ends.
+    """The durable log of batches.
 
-    `notify` runs a callable on that thread soon: `loop.call_soon_threadsafe`. `clock.monotonic_ns` is the
-    machine's, valid within `boot_id`. `first_epoch` is used where nothing at all was found: pass a number
-    that a predecessor on another disk cannot have used (seconds since 1970, say), or receivers would take
-    new batches for duplicates of its. `on_failure` is told, on that thread too, when a lane stops for good.
+    Call `open` (blocking) before the event loop starts, all other methods on the loop's thread, and `close`
+    before the loop ends.
+
+    `notify` schedules a callable on that thread, like `loop.call_soon_threadsafe`. `clock.monotonic_ns` is
+    the machine's monotonic time, valid within `boot_id`. `first_epoch` is used for an empty journal: pass a
+    number that a predecessor on another disk cannot have used (such as seconds since 1970), or receivers
+    would treat new batches as duplicates. `on_failure` is called on the loop's thread when a lane fails
+    permanently.
     """
 
     def __init__(
@@ -83,12 +87,13 @@ class Journal:
         history_max_bytes: int = 0,
         beside: ReferencedFiles | None = None,
     ) -> None:
-        """With `history_keep_ns` what was delivered stays so long, `history_max_bytes` in all.
+        """Initialise the journal.
 
-        `beside`: files that records refer to, which count with them.
+        Delivered records are retained for `history_keep_ns`, up to `history_max_bytes` in total. `beside` are
+        files that records refer to, which count towards that size.
         """
         self.epoch = 0
-        self.missing_records = 0  # durable in an earlier run and gone at this start, at least
+        self.missing_records = 0  # minimum number of once durable records that were missing at startup
         self._directory = directory
         self._filesystem = filesystem
         self._clock = clock
@@ -129,31 +134,31 @@ class Journal:
         self._quarantined_ranges = 0
         self._quarantined_bytes = 0
 
-    # Life.
+    # Lifecycle
 
     def open(self) -> Recovery:
-        """Find the ends, cut what is torn, put a new epoch on disk. Blocking.
+        """Find the end of each lane, truncate torn writes, and persist a new epoch. Blocks.
 
-        Raises `StorageError` where the directory cannot be used: by us, at all, or because it is newer.
+        Raises `StorageError` if the directory is locked, unusable or in a newer format.
         """
         try:
-            found, filed, logged = self._find()
+            recoveries, filed, logged = self._find()
         except BaseException:
             self._unlock()
             raise
         self._boots.begin(self._boot_id, self.epoch)
         monotonic_ns = self._clock.monotonic_ns()
         elapsed_ns = max((lane.elapsed_at_start_ns(monotonic_ns) for lane in self._each_lane), default=0)
-        for lane, recovery in zip(self._each_lane, found, strict=True):
+        for lane, recovery in zip(self._each_lane, recoveries, strict=True):
             for damage in recovery.damage:
                 self._report(lane.priority.name, damage)
             lane.begin(self.epoch, elapsed_ns=elapsed_ns)
             if self._writing is Writing.THREAD:
                 lane.log.start()
-        messages = [message for recovery in found for message in _messages(recovery)]
+        messages = [message for recovery in recoveries for message in _messages(recovery)]
         if filed < logged:
             messages.append(f"epoch file says {filed}, the log {logged}: the log counts")
-        return Recovery(epoch=self.epoch, lanes=found, messages=tuple(messages))
+        return Recovery(epoch=self.epoch, lanes=recoveries, messages=tuple(messages))
 
     def _find(self) -> tuple[tuple[LaneRecovery, ...], int, int]:
         try:
@@ -161,17 +166,17 @@ class Journal:
             self._lock_file = self._filesystem.lock(self._directory / "lock")
             file = NumberFile(self._directory / "epoch", filesystem=self._filesystem)
             filed = max(file.read())
-            found = tuple(lane.open(filed) for lane in self._each_lane)
-            self.missing_records = sum(one.count for lane in found for one in lane.missing)
+            recoveries = tuple(lane.open(filed) for lane in self._each_lane)
+            self.missing_records = sum(loss.count for lane in recoveries for loss in lane.missing)
             logged = max((lane.epoch_max for lane in self._each_lane), default=0)
             self.epoch = max(filed, logged) + 1 if filed or logged else self._first_epoch
             file.write(self.epoch)
         except OSError as error:
             hint = "free some space" if error.errno in NO_ROOM else "check the disk and its permissions"
-            where = error.filename or self._directory
-            reason = f"{where}: {error.strerror or error}; {hint}"
+            path = error.filename or self._directory
+            reason = f"{path}: {error.strerror or error}; {hint}"
             raise StorageError(f"cannot open the journal in {self._directory}: {reason}") from error
-        return found, filed, logged
+        return recoveries, filed, logged
 
     def _unlock(self) -> None:
         if self._lock_file is not None:
@@ -179,7 +184,7 @@ class Journal:
             self._lock_file = None
 
     def close(self) -> None:
-        """Save cursors, make everything accepted durable, stop. Raises `StorageFull` or `StorageError`."""
+        """Save the cursors, make all accepted data durable, and stop. Raises `StorageFull` or `StorageError`."""
         failure: StorageError | None = None
         self._jobs.close()
         for lane in self._each_lane:
@@ -194,7 +199,9 @@ class Journal:
     # Data.
 
     def register(self, layouts: Iterable[Layout]) -> None:
-        """The configuration's layouts: what was stored under an equal one is read back as this object."""
+        """Register the configured layouts, so that stored batches with an equal layout are read back with
+        these objects.
+        """
         self._layouts.use(layouts)
 
     def set_config_version(self, version: str) -> None:
@@ -203,34 +210,38 @@ class Journal:
             lane.set_config_version(version)
 
     def append(self, batch: Batch, *, lane: Priority, stream: str) -> Group:
-        """Accept a batch that the sequencer numbered; no I/O. The group is its `Receipt`, shared with others.
+        """Append a numbered batch, without I/O.
 
-        Raises `StorageError` once the disk has failed; never because it is full (see `is_blocked`).
+        Return its commit group, a `Receipt` shared with other batches.
+
+        Raises `StorageError` once the disk has failed, but never because it is full (see `is_blocked`).
         """
         return self._lanes[lane].append(((batch, stream),))
 
     def append_all(self, batches: Sequence[Streamed], *, lane: Priority) -> Group:
-        """As `append`, for several, each with its stream; the group of the last one."""
+        """Append several (batch, stream) pairs like `append`, and return the commit group of the last."""
         return self._lanes[lane].append(batches)
 
     def committed(self, lane: Priority) -> Position:
-        """Everything up to here is on disk."""
+        """Return the position up to which the lane is on disk."""
         return self._lanes[lane].log.writer.committed
 
     def end(self, lane: Priority) -> Position:
-        """The last position accepted; (epoch, 0) right after `open`."""
+        """Return the last appended position of a lane; (epoch, 0) right after `open`."""
         return self._lanes[lane].log.end
 
     def segments(self, lane: Priority) -> tuple[Segment, ...]:
-        """Oldest first; the last one is being written. What stood before them was deleted."""
+        """Return a lane's remaining segments, oldest first. The last one is being written."""
         return self._lanes[lane].log.segments()
 
     def is_blocked(self) -> bool:
-        """Whether nothing more should be put in: a `BLOCK` cursor at its bound, a full or a too slow disk."""
-        found = False
-        for lane in self._each_lane:  # each must look
-            found = lane.is_blocked() or found
-        return found
+        """Return whether appending should pause: a `BLOCK` cursor is at its limit, or the disk is full or too
+        slow.
+        """
+        is_blocked = False
+        for lane in self._each_lane:  # no short circuit: each lane must update its state
+            is_blocked = lane.is_blocked() or is_blocked
+        return is_blocked
 
     # Delivery.
 
@@ -245,28 +256,33 @@ class Journal:
         full: OverflowPolicy,
         is_precise: bool = False,
     ) -> Cursor:
-        """The cursor of this name where it was, or a new one at the end. Raises `ConfigError`.
+        """Return the saved cursor with this name, or a new one at the end of the lane. Raises `ConfigError`.
 
-        `is_precise`: while values are written it is saved with them, so that a crash repeats what was
-        acknowledged in its last moments only: for receivers that cannot tell a repetition.
-        Ask for all cursors after `open` and before the first `append`. Nothing within the bounds is ever
-        dropped. What is beyond `max_bytes` from the end goes in steps of 1/16 segment (of one segment where
-        an earlier run wrote it), what is older than `keep_ns` of running time in steps of `mark_ms`; files go
-        when every cursor has passed them, so up to one segment more than `max_bytes` stays on disk.
+        With `is_precise`, the cursor is saved along with the values being written, so that a crash repeats
+        only the last moments. Use it for receivers that cannot detect duplicates.
+
+        Request all cursors after `open` and before the first `append`. Records within the limits are never
+        dropped. Records more than `max_bytes` from the end are dropped in steps of 1/16 segment (one segment
+        if an earlier run wrote them), and those older than `keep_ns` of running time in steps of `mark_ms`. A
+        file is deleted once every cursor has passed it, so up to one segment more than `max_bytes` stays on
+        disk.
         """
         return self._lanes[lane].cursor(
             name, streams=streams, keep_ns=keep_ns, max_bytes=max_bytes, full=full, is_precise=is_precise
         )
 
     def save_cursors(self, lane: Priority) -> Group:
-        """Put what was acknowledged on disk without waiting for `maintain`; no I/O. Its `Receipt`.
+        """Queue a save of the cursors without waiting for `maintain`, and return its `Receipt`. Does no I/O.
 
-        For receivers that would take a repetition for something new. Raises `StorageError`.
+        Use it for receivers that cannot detect duplicates. Raises `StorageError`.
         """
         return self._lanes[lane].save()
 
     def orphans(self) -> tuple[tuple[Priority, str], ...]:
-        """Cursors on disk that nobody asked for: they keep data, within their old bounds, until forgotten."""
+        """Return the saved cursors that are no longer configured.
+
+        They retain data, within their old limits, until removed.
+        """
         return tuple(
             (lane.priority, cursor.name)
             for lane in self._each_lane
@@ -275,11 +291,11 @@ class Journal:
         )
 
     def forget(self, name: str, *, lane: Priority) -> None:
-        """Drop a cursor, and what only it held."""
+        """Remove a cursor, and the data that only it retained."""
         self._lanes[lane].forget(name)
 
     def reader(self, source: Cursor | Priority, after: Position) -> Reader:
-        """Read what a cursor wants, or a whole lane, from behind a position on."""
+        """Return a reader for a cursor's records or for a whole lane, starting after a position."""
         if isinstance(source, Cursor):
             lane = next((lane for lane in self._each_lane if lane.cursors.get(source.name) is source), None)
             if lane is None:
@@ -313,7 +329,7 @@ class Journal:
         return self._lanes[lane].elapsed_ns() - self._lanes[lane].marks().before(cursor.low).elapsed_ns
 
     def historian(self) -> Historian:
-        """Answers about the past, for one worker thread."""
+        """Return a `Historian` that runs history queries on one worker thread."""
         return Historian(
             [
                 HistoryLane(lane.priority.name.lower(), lane.log, lane.places, self._boots)
@@ -323,10 +339,13 @@ class Journal:
             report=self._report,
         )
 
-    # Care.
+    # Maintenance
 
     def maintain(self) -> None:
-        """Call it about each second: saves cursors, keeps bounds, deletes what is passed. No I/O."""
+        """Save cursors, enforce limits and delete delivered segments.
+
+        Call it about every second. Does no I/O.
+        """
         self._anchor()
         for lane in self._each_lane:
             if lane.log.writer.failure is None:
@@ -353,15 +372,15 @@ class Journal:
             self.retention.attach(self._each_lane)
 
     def seal(self, lane: Priority) -> None:
-        """End the segment being written before it is full: segments are what retention deletes."""
+        """Seal the active segment early, since retention deletes only whole segments."""
         self._lanes[lane].seal()
 
     def run_soon(self, lane: Priority, errand: Callable[[], None]) -> None:
-        """Small file work of the owner, on the thread that writes this lane. It must not raise."""
+        """Run a small file operation on the lane's writer thread. It must not raise."""
         self._lanes[lane].log.writer.run_soon(errand)
 
     def _anchor(self) -> None:
-        """Once the clock is synchronised, what was recorded in this boot before can be dated."""
+        """Anchor this boot once the clock is synchronised, so that its earlier records can be dated."""
         if self._boots.is_anchored(self._boot_id) or not self._clock.is_synchronised():
             return
         self._boots.anchor(
@@ -372,31 +391,32 @@ class Journal:
                 lane.note_boots()
 
     def flush(self) -> None:
-        """Commit what waits without waiting for the interval."""
+        """Commit pending records without waiting for the commit interval."""
         for lane in self._each_lane:
-            if not lane.log.writer.is_group_empty():  # the others' threads sleep on
+            if not lane.log.writer.is_group_empty():  # do not wake idle writer threads
                 lane.log.writer.flush()
 
     def ask(self) -> None:
-        """Ask every writer for a sign of life; `silent` tells who has not given it yet."""
+        """Ping every writer thread. `silent` returns those that have not responded yet."""
         for lane in self._each_lane:
             lane.log.writer.ask()
 
     def silent(self) -> list[str]:
-        """Lanes whose writer has not answered: their disk hangs, or the thread is gone."""
+        """Return the lanes whose writer has not responded, because the disk hangs or the thread has died."""
         return [lane.priority.name.lower() for lane in self._each_lane if lane.log.writer.is_silent]
 
     def commit(self) -> bool:
-        """With `Writing.CALLER`: do the file work now. Whether all of it is durable."""
+        """Perform the file I/O now, and return whether everything is durable. Only for `Writing.CALLER`."""
         if self._writing is not Writing.CALLER:
             raise InvariantError("the journal's own threads commit")
-        is_durable = all([lane.log.writer.step() for lane in self._each_lane])  # noqa: C419 - each must commit
+        # each must commit
+        is_durable = all([lane.log.writer.step() for lane in self._each_lane])  # noqa: C419
         self._jobs.step()
         return is_durable
 
     @property
     def failure(self) -> StorageError | None:
-        """Why a lane writes no more, None where all do."""
+        """The error that stopped a lane from writing, or None if all lanes work."""
         for lane in self._each_lane:
             if lane.log.writer.failure is not None:
                 return lane.log.writer.failure
@@ -404,11 +424,11 @@ class Journal:
 
     @property
     def is_full(self) -> bool:
-        """Whether data waits for room on the disk."""
+        """Whether data is waiting for free disk space."""
         return any(lane.log.writer.state is State.FULL for lane in self._each_lane)
 
     def stats(self) -> JournalStats:
-        """For metrics and status."""
+        """Return the statistics for metrics and status."""
         with self._quarantine_lock:
             listed, ranges, size = tuple(self._quarantined), self._quarantined_ranges, self._quarantined_bytes
         return JournalStats(
@@ -424,28 +444,28 @@ class Journal:
 
     @property
     def ranges_max(self) -> int:
-        """Acknowledged ranges that each cursor remembers above its low mark."""
+        """Maximum number of acknowledged ranges that a cursor keeps above its low mark."""
         return self._settings.cursor_ranges_max
 
     @property
     def layouts_kept(self) -> tuple[int, int, int]:
-        """Layouts that no configuration has: in memory, at most, forgotten since start."""
+        """The cache of unconfigured layouts: its size, its limit, and evictions since startup."""
         return self._layouts.kept, RECONSTRUCTED_MAX, self._layouts.forgotten
 
     @property
     def footers_kept(self) -> tuple[tuple[str, tuple[int, int, int]], ...]:
-        """Footers of segments kept decoded, by lane: now, at most, forgotten since start."""
+        """The cache of decoded segment footers, by lane: its size, its limit, and evictions since startup."""
         return tuple((lane.priority.name.lower(), lane.places.kept) for lane in self._each_lane)
 
     def _free_bytes(self) -> int | None:
         try:
             return self._filesystem.free_bytes(self._directory)
-        except OSError:  # status must come out of a failing disk too: unknown, not zero
+        except OSError:  # the status must work on a failing disk too: report unknown, not zero
             return None
 
     def _report(self, lane: str, damage: Damage) -> None:
-        """From any thread."""
-        key = (lane, damage.segment, damage.offset, damage.before)  # records of one block have one offset
+        """Record a corrupt range once. Thread-safe."""
+        key = (lane, damage.segment, damage.offset, damage.before)  # records of one block share an offset
         with self._quarantine_lock:
             if key in self._quarantine_known:
                 return
@@ -465,7 +485,7 @@ def _messages(recovery: LaneRecovery) -> list[str]:
         for hole in recovery.holes
     ]
     messages += [f"lane {name}: quarantined: {damage}" for damage in recovery.damage]
-    messages += [f"lane {name}: missing: {one}" for one in recovery.missing]
+    messages += [f"lane {name}: missing: {loss}" for loss in recovery.missing]
     if recovery.unknown is not None:
         messages.append(f"lane {name}: {recovery.unknown}")
     if recovery.is_cursors_lost:

@@ -49,7 +49,11 @@ Streamed: TypeAlias = tuple[Batch, str]
 
 
 class Lane:
-    """`open`, `begin`, then everything else. For the owner's thread; `log.segments` for any."""
+    """The log and cursors of one priority.
+
+    Call `open`, then `begin`, before any other method. Use it only on the owner's thread, except for
+    `log.segments`.
+    """
 
     def __init__(
         self,
@@ -67,7 +71,7 @@ class Lane:
         jobs: Jobs,
         report: Callable[[Damage], None],
     ) -> None:
-        """`report`: damage that was found in what is rewritten."""
+        """Initialise the lane. `report` is called for corruption that is found while segments are rewritten."""
         self.priority = priority
         self.log = Log(
             directory,
@@ -80,7 +84,7 @@ class Lane:
         self.log.writer.on_saving = self._on_saving
         self.cursors: dict[str, Cursor] = {}
         self.deleted_segments = 0
-        self.keeps_history = False  # segments that every cursor passed stay until `delete_passed`
+        self.keeps_history = False  # if set, delivered segments stay until `delete_passed` is called
         self.places = LaneIndex()
         self.inventory = LaneInventory(directory, filesystem)
         self._settings = settings
@@ -94,39 +98,44 @@ class Lane:
         self._epoch = 0
         self._elapsed_base_ns = 0  # running time at monotonic time 0
         self._recovered_end: Position = (0, 0)
-        self._new_from: Position | None = None  # where a cursor of a new name starts; None: at the end
+        # start position of new cursors; None means the end of the lane
+        self._new_from: Position | None = None
         self._definitions = Definitions(self.log, self.places, layouts, config_version)
         self._last_of: dict[str, Position] = {}  # stream → its last position in this run
         self._counts: Counter[str] = (
             Counter()
-        )  # records by stream, since the first segment there was at start
+        )  # record counts by stream, from the oldest segment present at startup
         self._counts_at_segment: Counter[str] = Counter()
         self._base = 0  # lane offset of the active segment's first byte
         self._marks = Marks(Mark((0, 0), 0, 0, {}))
         self._arrivals = Arrivals()
-        self._mark_due = 0  # lane offset
+        self._mark_due = 0  # lane offset at which the next mark is due
         self._bound = NEVER  # lane offset at which some cursor reaches its limit
         self._is_over = False  # a blocking cursor is at its limit
-        self._is_save_due = False  # before the next batch
-        self._is_changed = False  # cursors, since they were saved
-        self._is_precise = False  # whether one of them is saved more often
-        self._saved_ns = 0  # monotonic
+        self._is_save_due = False  # the cursors must be saved before the next batch
+        self._is_changed = False  # the cursors have changed since they were saved
+        self._is_precise = False  # whether any cursor needs frequent saves
+        self._saved_ns = 0  # monotonic time of the last save of the cursors
         self._saved_low: dict[str, Position] = {}
-        self._data_end: Position = (0, 0)  # of the last data record
+        self._data_end: Position = (0, 0)  # position of the last data record
         self._segment_elapsed_ns = 0  # running time when the active segment began
-        self._newest: Group | None = None  # with which the last record becomes durable
-        self._listed: tuple[Position, int] = ((0, 0), 0)  # the end and `_saved_ns` that the inventory has
+        self._newest: Group | None = None  # commit group of the last record
+        # end position and `_saved_ns` at the last inventory update
+        self._listed: tuple[Position, int] = ((0, 0), 0)
 
-    # Start.
+    # Startup
 
     def open(self, epoch: int) -> LaneRecovery:
-        """Read what is there. `epoch`: of the run before. Blocking. Raises `StorageError`, `OSError`."""
+        """Recover the lane from disk.
+
+        `epoch` is that of the previous run. Blocks; raises `StorageError`, `OSError`.
+        """
         history = self._history
         unknown = self.inventory.read(epoch)
-        found = self.log.open(self._visit, index_min=self.inventory.index_max)
-        damage = list(found.damage)
-        is_doubtful = bool(damage or found.holes)
-        for segment in reversed(found.segments):
+        recovered = self.log.open(self._visit, index_min=self.inventory.index_max)
+        damage = list(recovered.damage)
+        is_doubtful = bool(damage or recovered.holes)
+        for segment in reversed(recovered.segments):
             if history.cursors is not None:
                 break
             if segment.sealed:
@@ -134,27 +143,28 @@ class Lane:
                 damage.extend(self.log.scan(segment, older.visit))
                 history.adopt(older)
         self._recovered_end = self._data_end = self.log.end
-        has_data = bool(damage) or any(segment.records for segment in found.segments)
-        missing = self.inventory.missing(found.segments, history.stream_counts)
+        has_data = bool(damage) or any(segment.records for segment in recovered.segments)
+        missing = self.inventory.missing(recovered.segments, history.stream_counts)
         saved = history.cursors.cursors if history.cursors is not None else ()
-        if any(one.upto > self.log.end for one in missing) and self.inventory.cursors:
-            saved = tuple(one.cursor for one in self.inventory.cursors)  # newer than what the log has left
+        if any(loss.upto > self.log.end for loss in missing) and self.inventory.cursors:
+            # newer than those remaining in the log
+            saved = tuple(entry.cursor for entry in self.inventory.cursors)
         is_cursors_lost = has_data and not saved and history.cursors is None
         if is_cursors_lost:
-            self._new_from = found.segments[0].after if found.segments else None
-        elif is_doubtful or damage:  # the save in which a new cursor first stood may be in it
+            self._new_from = recovered.segments[0].after if recovered.segments else None
+        elif is_doubtful or damage:  # the first save of a new cursor may be in the corrupt part
             self._new_from = history.cursors_at
         self._boots.merge(history.boots)
-        for note in saved:
-            self._adopt(note)
+        for saved_cursor in saved:
+            self._adopt(saved_cursor)
         self._count_missing(missing)
         return LaneRecovery(
             priority=self.priority,
             end=self.log.end,
-            segments=len(found.segments),
-            size_bytes=sum(segment.size for segment in found.segments),
-            cuts=found.cuts,
-            holes=found.holes,
+            segments=len(recovered.segments),
+            size_bytes=sum(segment.size for segment in recovered.segments),
+            cuts=recovered.cuts,
+            holes=recovered.holes,
             damage=damage,
             cursors=saved,
             is_cursors_lost=is_cursors_lost,
@@ -163,26 +173,28 @@ class Lane:
         )
 
     def _count_missing(self, missing: Sequence[Missing]) -> None:
-        """Whoever still had to deliver it learns that it is gone."""
-        waiting = {one.cursor.name: one.records for one in self.inventory.cursors}
-        for one in missing:
+        """Count missing records as dropped for each cursor that had not delivered them."""
+        waiting = {entry.cursor.name: entry.records for entry in self.inventory.cursors}
+        for loss in missing:
             for name, cursor in self.cursors.items():
-                if cursor.low < one.upto:
-                    count = min(one.count_of(cursor.streams), waiting.get(name, one.count))
+                if cursor.low < loss.upto:
+                    count = min(loss.count_of(cursor.streams), waiting.get(name, loss.count))
                     if name in waiting:
                         waiting[name] -= count
-                    cursor.note_missing(count, one.upto)
+                    cursor.note_missing(count, loss.upto)
 
     @property
     def epoch_max(self) -> int:
-        """The highest epoch that stands anywhere in it."""
+        """The highest epoch that occurs in the lane."""
         lasts = [max(segment.last[0], segment.after[0]) for segment in self.log.segments()]
         return max([self._history.epoch_max, *lasts])
 
     def elapsed_at_start_ns(self, monotonic_ns: int) -> int:
-        """The running time as far as this lane knows."""
-        known = [note.elapsed_ns for segment in self.log.segments() if (note := segment_note(segment))]
-        return max([self._history.elapsed_ns(boot_id=self._boot_id, monotonic_ns=monotonic_ns), *known])
+        """Return the journal's running time at startup, according to this lane."""
+        sealed_ns = [
+            metadata.elapsed_ns for segment in self.log.segments() if (metadata := segment_note(segment))
+        ]
+        return max([self._history.elapsed_ns(boot_id=self._boot_id, monotonic_ns=monotonic_ns), *sealed_ns])
 
     def begin(self, epoch: int, *, elapsed_ns: int) -> None:
         """Start an epoch; `elapsed_ns` is the running time now. The journal has made `epoch` durable."""
@@ -194,9 +206,9 @@ class Lane:
             self._base = self._marks.last.offset
             self._counts_at_segment = self._counts.copy()
             self._counts.update(self._history.stream_counts(segment))
-            note = segment_note(segment)
+            metadata = segment_note(segment)
             oldest = self._marks.last.elapsed_ns
-            age_ns = elapsed_ns if note is None else min(elapsed_ns, note.elapsed_ns)
+            age_ns = elapsed_ns if metadata is None else min(elapsed_ns, metadata.elapsed_ns)
             offset = self._base + segment.size
             self._marks.add(Mark(segment.last, offset, max(oldest, age_ns), dict(self._counts)))
         self.inventory.begin(epoch, segments, self._history.stream_counts)
@@ -209,9 +221,9 @@ class Lane:
     # Data.
 
     def append(self, batches: Sequence[Streamed]) -> Group:
-        """Queue numbered batches, at least one, each with its stream; no I/O. Raises `StorageError`.
+        """Queue one or more (batch, stream) pairs, without I/O. Raises `StorageError`.
 
-        The group is that of the last one: what came before is on disk no later.
+        Return the commit group of the last batch; the earlier ones are on disk no later than it.
         """
         rest, along_ms = batches, self._settings.cursor_with_values_ms
         while rest:
@@ -231,15 +243,15 @@ class Lane:
         return self._newest
 
     def _append_some(self, batches: Sequence[Streamed]) -> int:
-        """As many as may go before the segment, a mark or a bound is reached. How many that are."""
+        """Append batches until the segment is full or a mark or limit is reached, and return their number."""
         log, active, epoch, definitions = self.log, self.log.active, self._epoch, self._definitions
         if active is None:
             raise InvariantError(f"lane {self.priority.name}: no segment to append to")
         tags, layout_ids = definitions.tags, definitions.layout_ids
-        room = min(self._settings.segment_bytes, self._mark_due - self._base, self._bound - self._base)
+        size_limit = min(self._settings.segment_bytes, self._mark_due - self._base, self._bound - self._base)
         end, size = log.end, 0
         records: list[Record] = []
-        taken: list[Batch] = []
+        appended: list[Batch] = []
         for batch, stream in batches:
             before, end = end, (batch.epoch, batch.seq)
             if batch.epoch != epoch or end <= before:
@@ -248,15 +260,15 @@ class Lane:
             layout_id = layout_ids.get(batch.layout) or definitions.layout(batch.layout)
             body = codec.encode_batch(batch, layout_id)
             records.append((end, tag, batch.received_ns, body))
-            taken.append(batch)
+            appended.append(batch)
             size += len(body) + OVERHEAD_BYTES
-            if active.size + size >= room:
+            if active.size + size >= size_limit:
                 break
-        self.places.builder(active).add_batches(active.planned, log.end, taken)
+        self.places.builder(active).add_batches(active.planned, log.end, appended)
         self._newest = log.append_all(RecordType.BATCH, records)
         self._data_end = end
         last_of, counts, values = self._last_of, self._counts, self.inventory.values
-        for batch, stream in batches[: len(taken)]:
+        for batch, stream in batches[: len(appended)]:
             last_of[stream] = (epoch, batch.seq)
             counts[stream] += 1
             values[stream] += len(batch.values)
@@ -274,7 +286,7 @@ class Lane:
         full: OverflowPolicy,
         is_precise: bool = False,
     ) -> Cursor:
-        """The cursor of this name as it was saved, or a new one at the end. Raises `ConfigError`."""
+        """Return the saved cursor with this name, or a new one at the end of the lane. Raises `ConfigError`."""
         self._is_precise |= is_precise
         least = 4 * self._settings.mark_bytes
         if max_bytes < least:
@@ -293,17 +305,17 @@ class Lane:
         return cursor
 
     def set_config_version(self, version: str) -> None:
-        """Of layouts defined from now on."""
+        """Set the configuration version that is recorded with new layout definitions."""
         self._definitions.config_version = version
 
     def forget(self, name: str) -> None:
-        """Drop a cursor and whatever only it still needs."""
+        """Remove a cursor, and the segments that only it needs."""
         del self.cursors[name]
         self._is_save_due = True
         self._delete_passed()
 
     def lag_bytes(self, cursor: Cursor) -> int:
-        """See `Extent`."""
+        """Return the size of a cursor's backlog; see `Extent.lag_bytes`."""
         return self.extent().lag_bytes(cursor)
 
     def marks(self) -> Marks:
@@ -311,13 +323,16 @@ class Lane:
         return self._marks
 
     def is_blocked(self) -> bool:
-        """Whether nothing more should be appended."""
+        """Return whether appending should pause."""
         if self._is_over:
             self._enforce()
         return self._is_over or self.log.is_blocked()
 
     def maintain(self) -> None:
-        """What time brings: marks, saved cursors, ages, deletions. Call it each second or so; no I/O."""
+        """Add marks, save cursors, enforce limits and delete segments.
+
+        Call it about every second. Does no I/O.
+        """
         now_ns = self._clock.monotonic_ns()
         elapsed_ns = self._elapsed_base_ns + now_ns
         last = self._marks.last
@@ -342,9 +357,9 @@ class Lane:
         self._list_newest(now_ns)
 
     def save(self) -> Group:
-        """Save the cursors now; the receipt of that. No I/O. Raises `StorageError`."""
+        """Queue a save of the cursors, and return its receipt. Does no I/O. Raises `StorageError`."""
         if self.log.is_roll_due():
-            self._roll(self.log.end)  # which saves them
+            self._roll(self.log.end)  # starting a segment also saves the cursors
         else:
             self._save()
         if self._newest is None:
@@ -352,12 +367,12 @@ class Lane:
         return self._newest
 
     def seal(self) -> None:
-        """Begin another segment, so that what was appended up to now can be deleted by itself."""
+        """Start a new segment, so that the data appended so far can be deleted separately."""
         if self.log.active is not None and self.log.active.records:
             self._roll(self.log.end)
 
     def close(self) -> None:
-        """Save cursors, make everything durable. Raises `StorageFull` or `StorageError`."""
+        """Save the cursors, make all data durable, and close the log. Raises `StorageFull` or `StorageError`."""
         if not self._epoch or self.log.writer.state is State.CLOSED:
             self.log.close()
             return
@@ -366,7 +381,7 @@ class Lane:
         self.log.close()
         self.inventory.close(self.log.segments(), self._segment_counts(), self._waiting())
 
-    # Inside.
+    # Internals
 
     @property
     def _offset(self) -> int:
@@ -374,20 +389,26 @@ class Lane:
         return self._base + (active.size if active is not None else 0)
 
     def extent(self) -> Extent:
-        """What its cursors are measured by."""
+        """Return the lane's current extent, against which backlogs are measured."""
         return Extent(self._marks, self._offset, self.log.end, self.elapsed_ns(), self._arrivals)
 
     def elapsed_ns(self) -> int:
-        """Running time of the journal by now."""
+        """Return the journal's current running time."""
         return self._elapsed_base_ns + self._clock.monotonic_ns()
 
-    def _adopt(self, note: CursorNote) -> None:
-        full = OverflowPolicy(note.full)
+    def _adopt(self, saved_cursor: CursorNote) -> None:
+        full = OverflowPolicy(saved_cursor.full)
         cursor = self._make(
-            note.name, frozenset(note.streams), note.low, note.ranges, note.keep_ns, note.max_bytes, full
+            saved_cursor.name,
+            frozenset(saved_cursor.streams),
+            saved_cursor.low,
+            saved_cursor.ranges,
+            saved_cursor.keep_ns,
+            saved_cursor.max_bytes,
+            full,
         )
-        cursor.dropped, cursor.dropped_upto = note.dropped, note.dropped_upto
-        cursor.thinned = note.thinned
+        cursor.dropped, cursor.dropped_upto = saved_cursor.dropped, saved_cursor.dropped_upto
+        cursor.thinned = saved_cursor.thinned
         cursor.is_configured = False
 
     def _make(
@@ -421,8 +442,8 @@ class Lane:
             self._enforce()
 
     def _marks_at(self, position: Position) -> tuple[Position, Position]:
-        behind = self._marks.after(position)
-        return self._marks.before(position).position, NO_MARK if behind is None else behind.position
+        next_mark = self._marks.after(position)
+        return self._marks.before(position).position, NO_MARK if next_mark is None else next_mark.position
 
     def _mark(self) -> None:
         self._marks.add(Mark(self.log.end, self._offset, self.elapsed_ns(), dict(self._counts)))
@@ -434,8 +455,8 @@ class Lane:
         elapsed_ns = self.elapsed_ns()
         old = self.log.active
         counts = self._segment_counts()
-        note = SegmentNote(elapsed_ns, dict(counts), None if old is None else self.places.sealed(old))
-        self.log.roll(codec.encode_note(note), partial(_settled, note))
+        metadata = SegmentNote(elapsed_ns, dict(counts), None if old is None else self.places.sealed(old))
+        self.log.roll(codec.encode_note(metadata), partial(_settled, metadata))
         if old is not None:
             self.places.drop(old)
             self.inventory.sealed(old, counts)
@@ -449,26 +470,26 @@ class Lane:
         self._once_durable(self.inventory.rolled(self.log.segments()))
 
     def _segment_counts(self) -> Counter[str]:
-        """Records by stream in the segment being written."""
+        """Return the record counts of the active segment, by stream."""
         return self._counts - self._counts_at_segment
 
     def _once_durable(self, errand: Callable[[], None]) -> None:
-        """Have the writer's thread do it once all that was appended up to now is on disk."""
+        """Run a callback on the writer thread once everything appended so far is on disk."""
         if self._newest is not None:
             self._newest.on_commit(partial(self.log.writer.run_soon, errand))
 
     def _waiting(self) -> tuple[Waiting, ...]:
-        """What each cursor still has to deliver."""
-        found = []
+        """Return each cursor's state with the number of records that it has yet to deliver."""
+        backlogs = []
         for cursor in self.cursors.values():
             mark = self._marks.before(cursor.low)
             is_behind = cursor.low < self._data_end
             count = cursor.count_between(mark.counts, self._counts, mark=mark.position) if is_behind else 0
-            found.append(Waiting(cursor.note(), count))
-        return tuple(found)
+            backlogs.append(Waiting(cursor.note(), count))
+        return tuple(backlogs)
 
     def _list_newest(self, now_ns: int) -> None:
-        """Tell the inventory how far the segment being written is."""
+        """Update the inventory with the progress of the active segment."""
         active, listed = self.log.active, (self.log.end, self._saved_ns)
         if active is not None and listed != self._listed:
             self._listed = listed
@@ -478,10 +499,10 @@ class Lane:
     def _preamble(self, position: Position) -> None:
         now_ns, wall_ns = self._clock.monotonic_ns(), self._clock.wall_ns()
         elapsed_ns = self._elapsed_base_ns + now_ns
-        note = EpochNote(
+        record = EpochNote(
             self._epoch, self._boot_id, wall_ns, now_ns, elapsed_ns, self._definitions.config_version
         )
-        self.log.append(RecordType.EPOCH, position, 0, wall_ns, codec.encode_note(note))
+        self.log.append(RecordType.EPOCH, position, 0, wall_ns, codec.encode_note(record))
         self.note_boots()
         self._save()
 
@@ -490,11 +511,11 @@ class Lane:
         self.places.visit(segment, entry)
 
     def _is_worth_saving(self) -> bool:
-        """Whether a crash would deliver anything again: else a lane that is only passed is not written to."""
+        """Return whether a crash would cause redelivery. If not, an idle lane is spared the write."""
         return any(self._saved_low.get(name, (0, 0)) < self._data_end for name in self.cursors)
 
     def note_boots(self) -> None:
-        """What is known of this and earlier boots goes into the log."""
+        """Write the known boots to the log."""
         body = codec.encode_note(BootsNote(self._boots.known))
         self.log.append(RecordType.BOOTS, self.log.end, 0, 0, body)
 
@@ -504,29 +525,32 @@ class Lane:
         return self._clock.monotonic_ns() - self._saved_ns >= every_ms * 1_000_000
 
     def _save(self) -> None:
-        """Cursors go into the log behind everything they speak of, so they never outlive it."""
+        """Append the cursors to the log.
+
+        They follow all records that they refer to, so they are never ahead of the data.
+        """
         for cursor in self.cursors.values():
             self._pass_idle(cursor)
         now_ns, wall_ns = self._clock.monotonic_ns(), self._clock.wall_ns()
         notes = tuple(cursor.note() for cursor in self.cursors.values())
-        note = CursorsNote(now_ns, self._elapsed_base_ns + now_ns, notes)
-        body = codec.encode_note(note)
+        record = CursorsNote(now_ns, self._elapsed_base_ns + now_ns, notes)
+        body = codec.encode_note(record)
         self._newest = self.log.append(RecordType.CURSORS, self.log.end, 0, wall_ns, body)
         if (active := self.log.active) is not None:
             self.places.builder(active).add_life(self._epoch, wall_ns)
         self._is_save_due = self._is_changed = False
         self._saved_ns = now_ns
-        self._saved_low = {note.name: note.low for note in notes}
+        self._saved_low = {saved_cursor.name: saved_cursor.low for saved_cursor in notes}
 
     def _pass_idle(self, cursor: Cursor) -> None:
-        """A cursor that nothing waits for goes with the end, so that it holds no segment."""
+        """Advance a cursor without a backlog to the end of the lane, so that it retains no segment."""
         floor = self._recovered_end
-        own = max([floor, *(self._last_of.get(stream, floor) for stream in cursor.streams)])
-        if own <= cursor.low < self.log.end:
+        last_position = max([floor, *(self._last_of.get(stream, floor) for stream in cursor.streams)])
+        if last_position <= cursor.low < self.log.end:
             cursor.pass_by(self.log.end)
 
     def _enforce(self) -> None:
-        """Hold every cursor to its bounds."""
+        """Enforce the size and age limits of every cursor."""
         if not self._epoch:
             return
         is_over, bound = False, NEVER
@@ -548,18 +572,18 @@ class Lane:
             self._is_changed = True
 
     def _on_saving(self, saving: PackingGain) -> None:
-        """A write took less room than planned."""
+        """Adjust the offsets after a write took less space than planned."""
         if saving.segment is not self.log.active:
             self._base -= saving.size
         self._mark_due -= saving.size
         self._marks.shrink(saving.upto, saving.upto, saving.size)
 
     def shrunk(self, old: Sequence[Segment], new: Segment, records: Mapping[str, int]) -> None:
-        """`new` stands for neighbours from now on, without so many records by stream."""
+        """Replace the adjacent segments `old` with `new`. `records` counts the removed records by stream."""
         saved = sum(segment.size for segment in old) - new.size
         self.log.replace(old, new)
-        if (note := segment_note(new)) is not None:
-            self.inventory.replaced(old, new, note.counts)
+        if (metadata := segment_note(new)) is not None:
+            self.inventory.replaced(old, new, metadata.counts)
         self._base -= saved
         self._mark_due -= saved
         self._marks.shrink(old[0].after, new.last, saved, records)
@@ -569,49 +593,53 @@ class Lane:
         self._enforce()
 
     def passed(self) -> tuple[Segment, ...]:
-        """Segments that no cursor needs any more, oldest first; never the active one."""
+        """Return the segments that no cursor needs any more, oldest first, excluding the active one."""
         low = self._low()
         segments = self.log.segments()[:-1]
         busy = self.thinning.sources
-        return tuple(itertools.takewhile(lambda one: _is_deletable(one, low) and one not in busy, segments))
+        return tuple(
+            itertools.takewhile(lambda segment: _is_deletable(segment, low) and segment not in busy, segments)
+        )
 
     def delete_passed(self, count: int) -> None:
-        """Unlink the oldest `count` of `passed`."""
+        """Delete the oldest `count` segments of those that `passed` returns."""
         for _ in range(count):
-            oldest, next_one = self.log.segments()[:2]
+            oldest, following = self.log.segments()[:2]
             self.places.drop(oldest)
-            self.log.delete_first(self.inventory.deleting(oldest, next_one))
+            self.log.delete_first(self.inventory.deleting(oldest, following))
         self.deleted_segments += count
 
     def age_ns(self, segment: Segment) -> int | None:
-        """Running time since it was sealed; None where it does not say."""
-        note = segment_note(segment)
-        return None if note is None else max(0, self.elapsed_ns() - note.elapsed_ns)
+        """Return the running time since a segment was sealed, or None if its footer does not record it."""
+        metadata = segment_note(segment)
+        return None if metadata is None else max(0, self.elapsed_ns() - metadata.elapsed_ns)
 
     def size_bytes(self) -> int:
-        """Of all its segments."""
+        """Return the total size of the lane's segments."""
         return sum(segment.size for segment in self.log.segments())
 
     def writing(self) -> State:
-        """Whether its disk takes data."""
+        """Return the writer's state, which shows whether the disk accepts data."""
         return self.log.writer.state
 
     def _low(self) -> Position:
         return min((cursor.low for cursor in self.cursors.values()), default=self.log.end)
 
     def _delete_passed(self) -> None:
-        """Unlink segments that every cursor has passed, unless history keeps them."""
+        """Delete the segments that every cursor has passed, unless they are retained as history."""
         if not self.keeps_history:
             self.delete_passed(len(self.passed()))
-        if self._new_from is None:  # else a cursor of a new name may begin below the others
+        if self._new_from is None:  # otherwise a new cursor may start before the others and need the marks
             self._marks.prune(self._low())
 
 
-def _settled(note: SegmentNote, segment: Segment) -> bytes:
-    """For the footer: where things stand is known for certain once all of it is written."""
-    if note.places is None:
-        return codec.encode_note(note)
-    return codec.encode_note(msgspec.structs.replace(note, places=note.places.settled(segment)))
+def _settled(metadata: SegmentNote, segment: Segment) -> bytes:
+    """Encode a segment's footer metadata with its final offsets, which are known only once it is fully
+    written.
+    """
+    if metadata.places is None:
+        return codec.encode_note(metadata)
+    return codec.encode_note(msgspec.structs.replace(metadata, places=metadata.places.settled(segment)))
 
 
 def _is_deletable(segment: Segment, low: Position) -> bool:
