@@ -1,4 +1,4 @@
-"""Decides whether the journal may change its directory, which leaves everything in it behind."""
+"""Decides whether the journal directory may change, which would abandon all undelivered data in it."""
 
 from __future__ import annotations
 
@@ -7,13 +7,15 @@ from typing import Final
 from gateway.change.snapshot import GatewaySnapshot
 from gateway.core.figures import counted
 
-IN_FLIGHT_S_MAX: Final = 5.0  # a connected uplink delivers younger values while the gateway stops
+IN_FLIGHT_S_MAX: Final = 5.0  # a connected uplink delivers a backlog younger than this during shutdown
 RECHECKS: Final = 10  # further snapshots while documents are in flight
 RECHECK_S: Final = 0.3
 
 
 class JournalBacklog:
-    """Judges successive snapshots, so that a document in flight does not prevent the move."""
+    """Evaluates successive snapshots, so that a document in flight does not block a change of the journal
+    directory.
+    """
 
     def __init__(self, first: GatewaySnapshot) -> None:
         self._documents = _waiting_documents(first)
@@ -21,16 +23,16 @@ class JournalBacklog:
 
     @property
     def why(self) -> str:
-        """Why `journal: directory` cannot change; empty if nothing waits."""
+        """The reason why `journal: directory` cannot change; empty if nothing is undelivered."""
         return _refusal([*_waiting_values(self._now), *self._documents.values()])
 
     @property
     def may_clear(self) -> bool:
-        """Whether only documents wait, so that another snapshot is worth taking."""
+        """Whether only documents are pending, so that another snapshot is worth taking."""
         return bool(self._documents) and not _waiting_values(self._now)
 
     def see(self, now: GatewaySnapshot) -> None:
-        """Take the next snapshot. A destination that was idle once is not awaited again."""
+        """Process the next snapshot. A destination that was idle once is not awaited again."""
         self._documents = {
             key: text for key, text in _waiting_documents(now).items() if key in self._documents
         }
@@ -50,7 +52,7 @@ def _waiting_documents(now: GatewaySnapshot) -> dict[str, str]:
         key: f"{counted(component.pending, 'document') if component.pending else 'the documents'}"
         f" for destination {key.partition('/')[2]}"
         for key, component in now.components.items()
-        # Documents that are held or set aside are not pending, but they make their destination a finding.
+        # Paused or dead-lettered documents are not pending, but they make their destination unhealthy.
         if key.startswith("destination/") and (component.pending or component.state in {"down", "degraded"})
     }
 

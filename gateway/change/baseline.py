@@ -1,4 +1,4 @@
-"""What worked before a change. It is stored as JSON, so fields are only added, with defaults."""
+"""A record of what worked before a change. It is stored as JSON, so fields may only be added, with defaults."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from gateway.change.snapshot import ComponentSnapshot, DeviceSnapshot, GatewaySn
 
 
 class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The state to compare with. The baseline of a gateway that did not run is empty."""
+    """The state before a change, for comparison. It is empty if the gateway was not running."""
 
     run: str = ""
     good: frozenset[str] = frozenset()
     not_good: frozenset[str] = frozenset()
     uplinks: frozenset[str] = frozenset()
-    delivering: frozenset[str] = frozenset()  # of `uplinks`: connected, and something was acknowledged
-    busy: frozenset[str] = frozenset()  # of those: within the last seconds
+    delivering: frozenset[str] = frozenset()  # uplinks that were connected and had acknowledged messages
+    busy: frozenset[str] = frozenset()  # delivering uplinks with an acknowledgement in the last few seconds
     is_well: bool = False
-    has_cluster: bool = False  # with all its members
+    has_cluster: bool = False  # in a cluster with all members present
     devices: dict[str, DeviceSnapshot] = {}
     components: dict[str, ComponentSnapshot] = {}
 

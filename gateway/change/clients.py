@@ -1,4 +1,4 @@
-"""Finds the clients that a change has shut out. A client that could connect but does not is no finding."""
+"""Finds the clients that a change has locked out. A client that could connect but does not is not reported."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from gateway.core.components import Entrance
 
 
 def shut_out(before: Entrance, candidates: Sequence[Entrance], *, has_changed: bool) -> Iterator[str]:
-    """Yield a text for each earlier client that none of the candidates admits.
+    """Yield a description of each earlier client that none of the candidate listeners admits.
 
-    Failed attempts count only if the settings have changed: a health check from the same host looks like one.
+    Failed attempts count only if the settings have changed, because a health check from the same host looks
+    like one.
     """
     for client, dialled in sorted(before.clients.items()):
         obstacles = [_obstacle(client, dialled, before, now, has_changed=has_changed) for now in candidates]
@@ -39,4 +40,5 @@ def _is_allowed(client: str, networks: Sequence[str]) -> bool:
 
 
 def _accepts(listening: str, dialled: str) -> bool:
-    return listening in {"::", dialled} or (listening == "0.0.0.0" and ":" not in dialled)  # noqa: S104 - only compared
+    # only compared
+    return listening in {"::", dialled} or (listening == "0.0.0.0" and ":" not in dialled)  # noqa: S104

@@ -19,7 +19,7 @@ _log = logging.getLogger("gateway.configuration")
 
 
 class ComponentSettings(NamedTuple):
-    """One component. Components that have the same `peer` share one probe."""
+    """The settings digest and probe of one component. Components with the same `peer` share one probe."""
 
     digest: str
     driver: str = ""
@@ -28,7 +28,7 @@ class ComponentSettings(NamedTuple):
 
 
 def component_settings(site: Site, state: Path, clock: Clock) -> dict[str, ComponentSettings]:
-    """Return the settings by component id. Blocks. Those of a feature that fails are left unknown."""
+    """Return the settings by component id, omitting those of a feature that raises. Blocks."""
     settings: dict[str, ComponentSettings] = {}
     for name, link in site.links.items():
         kind = "server" if link.is_server else "link"
@@ -53,10 +53,10 @@ def probed(digest: str, driver: str, target: ProbeTarget) -> ComponentSettings:
 
 
 def file_marks(*files: str | None) -> list[tuple[int, int]]:
-    """Return what changes with the content of the files, and reveals nothing about a secret."""
+    """Return the inode and modification time of each file, which detect changes without revealing secrets."""
     marks = []
     for name in filter(None, files):
-        with contextlib.suppress(OSError):  # the probe reports that
+        with contextlib.suppress(OSError):  # the probe reports unreadable files
             status = Path(name).stat()
             marks.append((status.st_ino, status.st_mtime_ns))
     return marks

@@ -16,7 +16,8 @@ from gateway.change.snapshot import (
     Reach,
 )
 
-EXPECTED_DOCUMENTS_MIN: Final = 10  # a destination that gets none of so many has lost its route
+# a destination that misses this many expected documents has lost its route
+EXPECTED_DOCUMENTS_MIN: Final = 10
 _RENAMEABLE: Final = frozenset({"server", "source", "destination", "recipient"})
 _SENDERS: Final = frozenset({"destination", "recipient"})
 # A new device may degrade a link, and any warning degrades a service.
@@ -24,7 +25,10 @@ _ONLY_WHEN_DOWN: Final = frozenset({"link", "service"})
 
 
 class ComponentComparison:
-    """Compares one snapshot. `progress` is the work that each component has completed during the trial."""
+    """Compares one snapshot with the baseline.
+
+    `progress` is each component's completed work since the change.
+    """
 
     def __init__(self, before: Baseline, now: GatewaySnapshot, progress: Mapping[str, int]) -> None:
         self._before: Final = before
@@ -33,16 +37,16 @@ class ComponentComparison:
         self._added: Final = [key for key in now.components if key not in before.components]
 
     def findings(self, waived: Collection[str]) -> Iterator[Finding]:
-        """Yield each component that is worse than before. A removed component is no finding."""
+        """Yield each component that is worse than before. Removed components are not reported."""
         for key, old in self._before.components.items():
             successors = self._successors(key, old)
             if key == CONSOLE and not successors and old.state == "ok" and subject_of(key) not in waived:
                 yield Finding((subject_of(key),), "the console does not run")
             subjects = tuple(map(subject_of, successors))
             if successors and not any(subject in waived for subject in subjects):
-                faults = [self._fault(successor, old) for successor in successors]
-                if fault := (all(faults) and faults[0]) or self._client_fault(old, successors):
-                    yield Finding(subjects, f"{subjects[0]} {fault}")
+                errors = [self._fault(successor, old) for successor in successors]
+                if error := (all(errors) and errors[0]) or self._client_fault(old, successors):
+                    yield Finding(subjects, f"{subjects[0]} {error}")
         had_path = any(key.startswith(PATH) for key in self._before.components)
         for key in self._added if self._before.components else ():
             new = self._now.components[key]
@@ -107,14 +111,14 @@ class ComponentComparison:
         return self._path_fault(key, old, new) or self._route_fault(key, old, new)
 
     def _path_fault(self, key: str, old: ComponentSnapshot, new: ComponentSnapshot) -> str:
-        """A peer that goes down while its settings stay the same is not the fault of the change."""
+        """Describe a failed probe, but only if the settings changed: otherwise the change did not cause it."""
         is_lost = new.reach is Reach.FAILED and not self._progress.get(key)
         if is_lost and (old.reach is Reach.REACHED or _is_proxy(key)) and _has_changed(old, new):
             return f"{'fails' if _kind_of(key) == 'path' else 'cannot be reached'}: {new.reach_error}"
         return ""
 
     def _route_fault(self, key: str, old: ComponentSnapshot, new: ComponentSnapshot) -> str:
-        """Find a destination that gets nothing, although its usual share of the documents is large enough."""
+        """Describe a destination that receives no documents although its usual share would be significant."""
         if _kind_of(key) != "destination" or new.pending or self._progress.get(key):
             return ""
         earlier = sum(
@@ -145,7 +149,7 @@ def _is_proxy(key: str) -> bool:
 
 
 def _has_changed(old: ComponentSnapshot, new: ComponentSnapshot) -> bool:
-    """Unknown settings may have changed."""
+    """Return whether the settings differ. Unknown settings count as changed."""
     return not old.settings or old.settings != new.settings
 
 

@@ -9,7 +9,7 @@ _NAMED_MAX: Final = 3
 
 
 class Finding(NamedTuple):
-    """Something that is worse than before, or whose result is still awaited."""
+    """A regression after a change, or a check whose result is still pending."""
 
     subjects: tuple[str, ...]  # such as "device meter" or "uplink cloud"
     text: str
@@ -21,6 +21,6 @@ def subject_of(component_id: str) -> str:
 
 
 def first_few(names: Sequence[str]) -> str:
-    """Return the first names, and the number of the others."""
+    """Return the first few names and the count of the rest, as text."""
     more = len(names) - _NAMED_MAX
     return ", ".join(names[:_NAMED_MAX]) + (f" and {more:,} more" if more > 0 else "")

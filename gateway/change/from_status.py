@@ -38,7 +38,7 @@ class _Health(msgspec.Struct):
 
 
 class StatusExcerpt(msgspec.Struct):
-    """The type to decode `/v1/status` with."""
+    """The subset of `/v1/status` that a snapshot needs."""
 
     started: str
     config_version: str
@@ -57,7 +57,10 @@ def snapshot_of(
     components: dict[str, ComponentSnapshot],
     absence: str | None,
 ) -> GatewaySnapshot:
-    """Return a snapshot. `tags` says whether each is good. `absence` is as in `GroupMember`, or None."""
+    """Return a snapshot.
+
+    `tags` maps each tag to whether it is good. `absence` is as in `GroupMember`, or None.
+    """
     return GatewaySnapshot(
         pid=pid,
         started=status.started,

@@ -1,4 +1,4 @@
-"""Reads which configuration change is on trial and which were rolled back, whoever applied them."""
+"""Reads which configuration change is pending confirmation and which were rolled back, from all sources."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ _log = logging.getLogger("gateway.configuration")
 
 
 class Trials(msgspec.Struct, frozen=True, kw_only=True):
-    """The configuration changes that matter now, by identifier."""
+    """The identifiers of the pending configuration change and of the rolled-back ones."""
 
-    open: str = ""  # empty if nothing is on trial
+    open: str = ""  # empty if no change is pending confirmation
     rolled_back: frozenset[str] = frozenset()
 
 
 def read_trials(filesystem: FileSystem, state: Path) -> Trials:
-    """Return the trials. Blocks. A record that cannot be read is logged, and counts as no trial."""
+    """Return the pending and rolled-back changes. Blocks. An unreadable record is logged and ignored."""
     outcomes: dict[str, bool] = {}  # whether it was rolled back, by identifier
     of_features = [_of_feature(feature, state) for feature in features().usable if feature.declared.trials]
     for trials in (_of_transaction(filesystem, state), *of_features):
@@ -41,7 +41,7 @@ def read_trials(filesystem: FileSystem, state: Path) -> Trials:
 def _of_transaction(filesystem: FileSystem, state: Path) -> Iterator[tuple[str, bool]]:
     if not configuration_change(state).parent.is_dir():
         return
-    from gateway.change.trial_record import TrialRecord  # for sites that have had a change
+    from gateway.change.trial_record import TrialRecord  # imported only at sites that have had a change
 
     record = TrialRecord(filesystem, state)
     if (change := record.files.pending()) is not None and ON_TRIAL in change.about:

@@ -22,8 +22,8 @@ from gateway.core.errors import GatewayError
 from gateway.core.tasks import Launch
 
 CONNECT_S: Final = 5.0
-PROBE_S: Final = 20.0  # for a whole probe, with its name lookup
-BASELINE_WAIT_S: Final = 7.0  # less than the installer waits for a response
+PROBE_S: Final = 20.0  # timeout for a whole probe, including the name lookup
+BASELINE_WAIT_S: Final = 7.0  # shorter than the installer's response timeout
 RETRY_S_FIRST: Final = 2  # doubled each time: a probe may log in, and a wrong password can lock an account
 RETRY_S_LAST: Final = 120
 
@@ -90,7 +90,7 @@ class Probes:
 
 
 def check_target(target: ProbeTarget) -> None:
-    """Connect, with a TLS handshake if it has TLS, and send nothing. A folder must be writable."""
+    """Connect, complete the TLS handshake if TLS is used, and send no data. A folder target must be writable."""
     if target.folder:
         if not Path(target.folder).is_dir() or not os.access(target.folder, os.W_OK | os.X_OK):
             raise OSError(f"{target.folder} is not a folder that the gateway may write to")

@@ -11,7 +11,7 @@ NAME: Final = "configuration"
 
 
 class RestartState(Part):
-    """The differences between the configuration that was applied and the one that runs."""
+    """The differences between the applied configuration and the running one."""
 
     def __init__(self, *, fallback: str = "") -> None:
         self.pending: tuple[str, ...] = ()  # sections that have changed and apply at the next start
@@ -23,6 +23,6 @@ class RestartState(Part):
         return bool(self.pending or self.fallback)
 
     def health(self) -> ServiceHealth:
-        """Return a warning for each finding."""
+        """Return a warning for a pending restart and for a fallback, if any."""
         pending = f"a restart is pending: changes to {', '.join(self.pending)} apply at the next start"
         return ServiceHealth(warnings=tuple(filter(None, [self.fallback, pending if self.pending else ""])))

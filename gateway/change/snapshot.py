@@ -1,4 +1,4 @@
-"""A running gateway at one moment. Releases exchange it as JSON, so fields are only added, with defaults."""
+"""A snapshot of a running gateway. Releases exchange it as JSON, so fields may only be added, with defaults."""
 
 from __future__ import annotations
 
@@ -18,39 +18,42 @@ class Probing(enum.StrEnum):
     """Which destinations, recipients and servers a snapshot tries to connect to."""
 
     NONE = "none"
-    MISSING = "missing"  # for a trial: those not yet reached with their current settings; does not wait
-    ALL = "all"  # for a baseline: waits for the results, a few seconds at most
+    MISSING = "missing"  # after a change: peers not yet reached with their current settings; does not wait
+    ALL = "all"  # for a baseline: probes all peers and waits up to a few seconds for the results
 
 
 class Reach(enum.StrEnum):
     """The result of a test connection."""
 
-    UNKNOWN = "unknown"  # none was tried
+    UNKNOWN = "unknown"  # no probe was attempted
     PENDING = "pending"
     REACHED = "reached"
     FAILED = "failed"
 
 
 class GroupMember(Protocol):
-    """A service that makes this gateway one of several. A change must not cost it the others."""
+    """A service that makes this gateway a member of a group.
+
+    A change must not disconnect it from the other members.
+    """
 
     def absence(self) -> str:
-        """Return which members are away, or an empty string."""
+        """Return a description of the missing members, or an empty string."""
         ...
 
 
 class UplinkSnapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """The deliveries of one uplink."""
+    """The delivery state of one uplink."""
 
     trouble: str = ""  # why it is not connected
-    acknowledged: int = 0  # messages with values or documents so far
-    is_sending: bool = False  # some were acknowledged within the last seconds
+    acknowledged: int = 0  # messages with values or documents acknowledged so far
+    is_sending: bool = False  # messages were acknowledged in the last few seconds
     backlog: int = 0
-    backlog_age_s: float = 0.0  # of its oldest batch; 0 if unknown
+    backlog_age_s: float = 0.0  # age of the oldest batch; 0 if unknown
 
 
 class DeviceSnapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """One device."""
+    """The link and state of one device."""
 
     link: str
     state: str  # as in `DeviceStatus`
@@ -64,19 +67,19 @@ class ComponentSnapshot(msgspec.Struct, frozen=True, kw_only=True, omit_defaults
     driver: str = ""
     settings: str = ""  # a digest of its configuration; empty if unknown
     progress: int = 0  # completed work so far
-    is_busy: bool = False  # it completed some within the last minute
+    is_busy: bool = False  # it completed work within the last minute
     pending: int = 0
     reach: Reach = Reach.UNKNOWN
     reach_error: str = ""
-    entrance: Entrance | None = None  # of a component that accepts connections
+    entrance: Entrance | None = None  # listener settings and clients, if the component accepts connections
 
 
 class GatewaySnapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """A gateway that responds."""
+    """The state of a running gateway at one moment."""
 
     pid: int
     started: str  # with `pid`, it distinguishes one run from the next
-    configuration: str  # its version
+    configuration: str  # configuration version
     tags: frozenset[str] = frozenset()  # device/tag
     good: frozenset[str] = frozenset()
     has_changes: bool = False  # values changed within the last seconds
@@ -84,9 +87,10 @@ class GatewaySnapshot(msgspec.Struct, frozen=True, kw_only=True):
     devices: dict[str, DeviceSnapshot] = {}
     components: dict[str, ComponentSnapshot] = {}  # by id, such as `destination/lab`
     illness: str = ""  # why `/healthz` fails
-    cluster_trouble: str | None = None  # which members are away; None if it is not a member
+    # describes the missing members; None if the gateway is not in a cluster
+    cluster_trouble: str | None = None
 
     @property
     def run(self) -> str:
-        """A text that changes with each start."""
+        """An identifier of this run, which changes with each start."""
         return f"{self.pid} {self.started}"

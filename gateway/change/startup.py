@@ -1,4 +1,4 @@
-"""Decides, before the configuration is read, what a start does with a pending change.
+"""Handles a pending configuration change at startup, before the configuration is read.
 
 A transaction gets one start with its new configuration. If that start raises, crashes or loses power, the
 next one rolls the change back. No other start falls back to an earlier configuration.
@@ -27,14 +27,14 @@ _FAILURE_CHARACTERS_MAX: Final = 500
 
 
 class Startup(msgspec.Struct, frozen=True, kw_only=True):
-    """How this start relates to a transaction."""
+    """Whether this start tests a pending configuration or has fallen back to the previous one."""
 
-    trial: TrialState | None = None  # this start tries its configuration
+    trial: TrialState | None = None  # the pending change that this start tests
     fallback: str = ""  # why this start uses the previous configuration after a failed one
 
 
 def prepare_start(state: Path, filesystem: FileSystem | None = None) -> Startup:
-    """Begin the trial start of a pending change, or roll the change back.
+    """Begin the one start that tests a pending change, or roll the change back.
 
     A storage error is logged, and the gateway then starts with the files as they are.
     """
@@ -48,7 +48,7 @@ def prepare_start(state: Path, filesystem: FileSystem | None = None) -> Startup:
 
 
 def record_start_failure(state: Path, trial: TrialState, reason: str) -> None:
-    """Store why the trial start failed, for the start that follows."""
+    """Store the reason why the start with the new configuration failed, for the next start."""
     reason = reason.partition("\n")[0][:_FAILURE_CHARACTERS_MAX]
     _log.error("the gateway cannot start with the new configuration", extra={"reason": reason})
     trial.start_failure = reason
@@ -60,28 +60,28 @@ def record_start_failure(state: Path, trial: TrialState, reason: str) -> None:
 
 def _prepare(record: TrialRecord) -> Startup:
     try:
-        trial = record.load_restart()
-        if trial is not None and not trial.is_start_attempted:
-            return _begin_trial_start(record, trial)
+        pending = record.load_restart()
+        if pending is not None and not pending.is_start_attempted:
+            return _begin_trial_start(record, pending)
     except StorageError as error:  # a start that is not recorded could fail forever
         _log.error("cannot try the new configuration", extra={"reason": str(error)})
-        trial = None
-    if trial is None:
+        pending = None
+    if pending is None:
         record.roll_back(INTERRUPTED)
         return Startup()
-    why = f"the gateway could not start with it: {trial.start_failure or _START_INTERRUPTED}"
-    record.roll_back(why)
-    return Startup(fallback=f"the configuration that {trial.by} applied was rolled back, because {why}")
+    reason = f"the gateway could not start with it: {pending.start_failure or _START_INTERRUPTED}"
+    record.roll_back(reason)
+    return Startup(fallback=f"the configuration that {pending.by} applied was rolled back, because {reason}")
 
 
-def _begin_trial_start(record: TrialRecord, trial: TrialState) -> Startup:
+def _begin_trial_start(record: TrialRecord, pending: TrialState) -> Startup:
     change = record.files.pending()
-    if not trial.baseline and change is not None and _is_edited(change):
-        record.keep()  # written while no gateway ran, and edited since: now it is a hand edit
+    if not pending.baseline and change is not None and _is_edited(change):
+        record.keep()  # written while the gateway was stopped and edited since, so treat it as a manual edit
         return Startup()
-    trial.is_start_attempted = True
-    record.save_restart(trial)
-    return Startup(trial=trial)
+    pending.is_start_attempted = True
+    record.save_restart(pending)
+    return Startup(trial=pending)
 
 
 def _is_edited(change: Change) -> bool:

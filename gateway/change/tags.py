@@ -11,14 +11,17 @@ from gateway.change.snapshot import GatewaySnapshot
 
 
 def tag_findings(before: Baseline, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[Finding]:
-    """Yield what is lost. New tags hide no loss, and removed tags are none unless bad ones replace them."""
+    """Yield regressions in tags and devices.
+
+    New tags do not offset a loss; removed tags count only if bad ones replace them.
+    """
     ignored = _waived_devices(now, waived)
     bad = frozenset(tag for tag in now.tags - now.good if _device_of(tag) not in ignored)
     lost, recovered = bad & before.good, now.good & before.not_good
     if len(lost) > len(recovered):
-        wanted = len(before.good & now.tags)
-        found = wanted - len(lost) + len(recovered)
-        yield _about(lost, f"{found:,} tags are good, {wanted:,} were before; not good: {_few(lost)}")
+        good_before = len(before.good & now.tags)
+        good_now = good_before - len(lost) + len(recovered)
+        yield _about(lost, f"{good_now:,} tags are good, {good_before:,} were before; not good: {_few(lost)}")
     elif before.good and bad and not now.good:
         yield _about(bad, f"no tag is good, {len(before.good):,} were before")
     elif replacements := _bad_replacements(before, now, bad):
@@ -32,10 +35,10 @@ def tag_findings(before: Baseline, now: GatewaySnapshot, waived: Collection[str]
 
 
 def _bad_replacements(before: Baseline, now: GatewaySnapshot, bad: frozenset[str]) -> frozenset[str]:
-    """Return the new bad tags that stand in for removed good ones.
+    """Return the new bad tags that replace removed good ones.
 
-    New good tags account for removed good ones, and removed bad tags for new bad ones. This is counted for
-    each tag name without its device, which finds a renamed device among other changes, and then in total.
+    New good tags offset removed good ones, and removed bad tags offset new bad ones. This is counted first
+    per tag name without its device, which detects a renamed device among other changes, and then in total.
     """
     removed_good, new_bad = before.good - now.tags, bad - before.good - before.not_good
     if not removed_good or not new_bad:

@@ -1,7 +1,7 @@
-"""The configuration transaction of a running gateway: apply, observe, then keep or roll back.
+"""The configuration transaction of a running gateway: apply, observe, then commit or roll back.
 
-The caller validates the files first. A change is kept when it is confirmed and the verdict of
-`gateway.change.trial` is to keep it. Sections that apply only at a start are tried by a restart, after which
+The caller validates the files first. A change is committed when it is confirmed and the verdict of
+`gateway.change.trial` is to keep it. Sections that apply only at startup are tested by a restart, after which
 `Transaction.resume` continues in the new process.
 """
 
@@ -36,39 +36,39 @@ CONFIRM_S: Final = 120
 CONFIRM_S_MIN: Final = 5
 CONFIRM_S_MAX: Final = 3600
 OBSERVE_EVERY_S: Final = 0.5
-HEALTHY_S: Final = 1.0  # for which the gateway must be no worse than before
+HEALTHY_S: Final = 1.0  # how long the gateway must be at least as healthy as before
 RESTART_AFTER_S: Final = 2.0  # lets the response reach the client, and an immediate confirmation arrive
-RETRY_S: Final = 10.0  # after the disk refused to keep or roll back
-_OBSERVING_SHARE: Final = 0.1  # of the time, at most: a snapshot of many tags is not cheap
+RETRY_S: Final = 10.0  # delay after a storage error during commit or rollback
+_OBSERVING_SHARE: Final = 0.1  # largest share of time spent on snapshots, which are expensive with many tags
 _NO_VERDICT: Final = Verdict(Outcome.WAITING)
 
 
 class TransactionConflict(GatewayError):
-    """The request does not fit the state of the transaction."""
+    """The request conflicts with the current state of the transaction."""
 
 
 class ReloadRefused(GatewayError):
-    """The gateway refused the new configuration, and the previous one is back."""
+    """The gateway rejected the new configuration and restored the previous one."""
 
 
 class ChangeView(msgspec.Struct, frozen=True, kw_only=True):
-    """A configuration that is on trial."""
+    """A configuration change that is pending confirmation."""
 
     by: str
     why: str
     files: tuple[str, ...]
     applied_ms: int
-    left_s: int  # until it is rolled back
-    is_confirmed: bool  # it waits only for the verdict
-    down: tuple[str, ...]  # what worked before it and does not now: "link plc", "device pump"
-    problems: tuple[str, ...] = ()  # the same, as sentences with reasons
-    awaited: tuple[str, ...] = ()  # what has neither succeeded nor timed out yet
-    restart_for: tuple[str, ...] = ()  # the sections that are tried by a restart
+    left_s: int  # time until the automatic rollback
+    is_confirmed: bool  # confirmed, and waiting only for the health verdict
+    down: tuple[str, ...]  # what worked before the change and now fails: "link plc", "device pump"
+    problems: tuple[str, ...] = ()  # the same failures, as sentences with reasons
+    awaited: tuple[str, ...] = ()  # checks that have neither succeeded nor timed out yet
+    restart_for: tuple[str, ...] = ()  # sections that need a restart to be tested
     phase: Literal["applying", "restarting", "observing", "keeping", "rolling back"] = "observing"
 
 
 class TransactionPorts(msgspec.Struct, frozen=True, kw_only=True):
-    """What a transaction needs from the running gateway."""
+    """The dependencies that the running gateway provides to a transaction."""
 
     home: Path  # the directory of the configuration
     record: TrialRecord
@@ -92,7 +92,7 @@ class _Phase(enum.Enum):
 
 
 class Transaction:
-    """Runs one change at a time."""
+    """Applies one configuration change at a time, and commits it or rolls it back."""
 
     def __init__(self, ports: TransactionPorts) -> None:
         self.worker: Final = ports.worker  # the only thread that may write the configuration's files
@@ -100,18 +100,21 @@ class Transaction:
         self._state: TrialState | None = None
         self._phase = _Phase.APPLYING
         self._verdict = _NO_VERDICT
-        self._deadline_ns = 0  # monotonic: setting the clock changes nothing
+        self._deadline_ns = 0  # monotonic, so unaffected by clock changes
         self._is_restarting = False  # the process is about to restart, or is still starting
         self._wake: Final = asyncio.Event()
         self._tasks: Final[set[asyncio.Task[None]]] = set()
 
     @property
     def is_open(self) -> bool:
-        """Whether the files on disk may belong to a change on trial. Any thread may read this."""
+        """Whether the files on disk may belong to a change that is pending confirmation.
+
+        Any thread may read this.
+        """
         return self._state is not None
 
     def view(self) -> ChangeView | None:
-        """Return the change on trial, if there is one."""
+        """Return the change that is pending confirmation, or None."""
         state = self._state
         if state is None:
             return None
@@ -130,7 +133,7 @@ class Transaction:
         )
 
     def reverted(self) -> Reverted | None:
-        """Return the last rollback, unless a change has been kept since. Blocks."""
+        """Return the last rollback, unless a change has been committed since. Blocks."""
         return self._ports.record.reverted()
 
     def previous_files(self) -> tuple[dict[str, bytes | None], dict[str, bytes | None]]:
@@ -143,7 +146,7 @@ class Transaction:
         )
 
     def require_idle(self) -> None:
-        """Raise `TransactionConflict` while a change is on trial."""
+        """Raise `TransactionConflict` if a change is pending confirmation."""
         if self._state is not None:
             raise TransactionConflict(
                 f"a change by {self._state.by} is on trial: keep it or roll it back first"
@@ -169,8 +172,8 @@ class Transaction:
     ) -> None:
         """Write the files and reload. Raises `TransactionConflict`, `ReloadRefused` and `StorageError`.
 
-        `secrets` has whole paths. A change of only secrets needs no confirmation. `restart_for` has the
-        sections for which a restart was announced: no other section causes one.
+        `secrets` is keyed by full path. A change of only secrets needs no confirmation. `restart_for` lists
+        the sections for which a restart was announced; no other section causes one.
         """
         self.require_idle()
         secrets = secrets or {}
@@ -189,12 +192,14 @@ class Transaction:
         await self._uninterrupted(self._apply(state, {**files, **secrets}, secrets))
 
     def expect(self, state: TrialState) -> None:
-        """Show the change while its trial start runs: the console answers before the start has finished."""
+        """Show the change as pending during the restart, because the console responds before startup has
+        finished.
+        """
         self._enter(state, _Phase.RESTARTING)
         self._is_restarting = True
 
     def resume(self, state: TrialState) -> None:
-        """Continue after the trial start has succeeded."""
+        """Resume observing after the gateway has started with the new configuration."""
         self._is_restarting = False
         now_ns = self._ports.clock.monotonic_ns()
         state.runs_since_ns = min(state.runs_since_ns or now_ns, now_ns)  # the machine may have rebooted
@@ -202,16 +207,18 @@ class Transaction:
         self._ports.launch("configuration on trial", self._observe_after_restart(state))
 
     async def confirm(self, by: str, without: Iterable[str] = (), *, is_forced: bool = False) -> None:
-        """Keep the change once nothing is worse, except `without`. `is_forced` skips the verdict.
+        """Commit the change once it has no regressions other than `without`.
 
-        A restart is tried in any case. Raises `TransactionConflict` and `StorageError`.
+        `is_forced` skips the health verdict.
+
+        A required restart is still tested. Raises `TransactionConflict` and `StorageError`.
         """
         state = self.require_open()
         state.is_confirmed, state.without = True, state.without | frozenset(without)
         state.is_forced |= is_forced
         _log.info("the configuration is confirmed", extra={"by": by})
         self._wake.set()
-        if self._phase is _Phase.RESTARTING:  # a restart by hand may come first, and then is the trial start
+        if self._phase is _Phase.RESTARTING:  # a manual restart may come first, and then tests the change
             await self._ports.worker.run(partial(self._ports.record.save_restart, state))
 
     async def roll_back(self, by: str) -> None:
@@ -243,7 +250,7 @@ class Transaction:
         try:
             before = await ports.snapshot(Probing.ALL)
             # Before the reload, which may break the destination that is awaited.
-            why = (await self._await_documents(before)).why if "journal" in state.restart_for else ""
+            reason = (await self._await_documents(before)).why if "journal" in state.restart_for else ""
             state.baseline = msgspec.json.encode(Baseline.of(before))
             await ports.worker.run(
                 partial(ports.record.files.replace, ports.home, files, state.about(), secrets=secrets)
@@ -256,9 +263,9 @@ class Transaction:
         if errors := await ports.reload():
             await self._roll_back("the gateway refused it")
             raise ReloadRefused(f"the gateway refused it, and uses the previous configuration: {errors[0]}")
-        if why and ports.is_journal_moved():
-            await self._roll_back(why)
-            raise ReloadRefused(why)
+        if reason and ports.is_journal_moved():
+            await self._roll_back(reason)
+            raise ReloadRefused(reason)
         state.runs_since_ns = ports.clock.monotonic_ns()
         state.restart_for = tuple(name for name in state.restart_for if name in ports.restart_pending())
         self._enter(state, _Phase.RESTARTING if state.restart_for else _Phase.OBSERVING)
@@ -266,7 +273,7 @@ class Transaction:
         ports.launch("configuration on trial", work)
 
     async def _await_documents(self, first: GatewaySnapshot) -> JournalBacklog:
-        """Give the documents in flight a moment to arrive, and return what still waits."""
+        """Wait briefly for the documents in flight to be delivered, and return the remaining backlog."""
         backlog = JournalBacklog(first)
         for _ in range(RECHECKS):
             if not backlog.may_clear:
@@ -298,32 +305,33 @@ class Transaction:
 
     async def _observe(self, state: TrialState) -> None:
         try:
-            why = await self._await_decision(state)
+            reason = await self._await_decision(state)
         except Exception:  # an unobserved change must not stay
             if self._is_in(state, _Phase.OBSERVING):
                 await self._roll_back("it could not be observed: see the log")
             raise
         if self._is_in(state, _Phase.OBSERVING):
-            await (self._roll_back(why) if why else self._keep(state))
+            await (self._roll_back(reason) if reason else self._keep(state))
 
     async def _await_decision(self, state: TrialState) -> str:
         """Return why the change must be rolled back; empty if it can be kept, or is already decided."""
         clock = self._ports.clock
         baseline = msgspec.json.decode(state.baseline or b"{}", type=Baseline)
         now_s = clock.monotonic_ns() / NS_PER_S
-        trial = Trial(baseline, healthy_s=HEALTHY_S, patience_s=math.inf, now_s=now_s)  # the deadline is ours
+        # the transaction enforces its own deadline
+        evaluation = Trial(baseline, healthy_s=HEALTHY_S, patience_s=math.inf, now_s=now_s)
         while True:
             self._wake.clear()
             began_ns = clock.monotonic_ns()
             snapshot = await self._ports.snapshot(Probing.MISSING)
             if not self._is_in(state, _Phase.OBSERVING):
                 return ""
-            trial.waive(state.without)
-            self._verdict = trial.see(clock.monotonic_ns() / NS_PER_S, snapshot)
+            evaluation.waive(state.without)
+            self._verdict = evaluation.see(clock.monotonic_ns() / NS_PER_S, snapshot)
             if state.is_confirmed and (state.is_forced or self._verdict.outcome is Outcome.KEEP):
                 return ""
-            if why := self._failure(state, snapshot):
-                return why
+            if reason := self._failure(state, snapshot):
+                return reason
             took_s = (clock.monotonic_ns() - began_ns) / NS_PER_S
             await wait_at_most(max(OBSERVE_EVERY_S, took_s / _OBSERVING_SHARE), self._wake)
 
@@ -331,7 +339,7 @@ class Transaction:
         verdict, console = self._verdict, snapshot.components.get(CONSOLE)
         is_console_lost = console is not None and console.state == "down"
         if is_console_lost and subject_of(CONSOLE) in verdict.subjects:
-            return verdict.fault  # nobody can reach the console to decide
+            return verdict.fault  # the operator cannot reach the console to confirm or roll back
         overdue_s = (self._ports.clock.monotonic_ns() - self._deadline_ns) / NS_PER_S
         if overdue_s < 0:
             return ""
@@ -359,13 +367,15 @@ class Transaction:
         errors = await ports.reload()
         has_restarted = state is not None and state.is_start_attempted
         if has_restarted and not errors and ports.restart_pending():
-            ports.launch("configuration rollback", self._restart_with_previous())  # it stays open until then
+            # the transaction stays open until the restart
+            ports.launch("configuration rollback", self._restart_with_previous())
         else:
             self._state = None
 
     async def _restart_with_previous(self) -> None:
         await asyncio.sleep(OBSERVE_EVERY_S)  # lets the response reach the client
-        try:  # the trial's documents are being sent, and a stop would repeat the one in flight
+        # documents received since the change are being sent; stopping now would resend the one in flight
+        try:
             await self._await_documents(await self._ports.snapshot(Probing.NONE))
         finally:
             _log.warning("restarting with the previous configuration")

@@ -17,14 +17,14 @@ from gateway.change.snapshot import GatewaySnapshot
 from gateway.change.tags import tag_findings
 from gateway.change.uplinks import UplinkComparison
 
-PATIENCE_S_MIN: Final = 90.0  # to become healthy after a change
-PATIENCE_S_MAX: Final = 300.0  # systemd allows a start no more
-LAPSES_S_MIN: Final = 30.0  # in total, once it has been healthy
-FIRST_ATTEMPT_S_MAX: Final = 60.0  # then a component that is still starting counts as timed out
+PATIENCE_S_MIN: Final = 90.0  # shortest timeout for becoming healthy after a change
+PATIENCE_S_MAX: Final = 300.0  # the longest start that systemd allows
+LAPSES_S_MIN: Final = 30.0  # total unhealthy time tolerated after first becoming healthy
+FIRST_ATTEMPT_S_MAX: Final = 60.0  # after this, a component that is still starting counts as timed out
 
 
 class Outcome(enum.StrEnum):
-    """What to do with the change."""
+    """The decision about a change: wait, keep it or roll it back."""
 
     WAITING = "waiting"
     KEEP = "keep"
@@ -32,13 +32,13 @@ class Outcome(enum.StrEnum):
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """The state of a trial after one snapshot."""
+    """The evaluation of a change after one snapshot."""
 
     outcome: Outcome
-    reasons: tuple[str, ...] = ()  # what is worse than before
-    subjects: tuple[str, ...] = ()  # what these are about, as `Trial.waive` takes them
-    awaited: tuple[str, ...] = ()  # what has neither succeeded nor failed yet
-    may_be_outside: bool = False  # a device or a broker may be the cause, and not the change
+    reasons: tuple[str, ...] = ()  # descriptions of the regressions
+    subjects: tuple[str, ...] = ()  # the affected components, in the form that `Trial.waive` accepts
+    awaited: tuple[str, ...] = ()  # checks that have neither succeeded nor failed yet
+    may_be_outside: bool = False  # the cause may be a device or a broker rather than the change
 
     @property
     def fault(self) -> str:
@@ -47,7 +47,7 @@ class Verdict(msgspec.Struct, frozen=True):
 
 
 class Trial:
-    """Adds up how long a gateway is as healthy as its baseline."""
+    """Evaluates a change by measuring how long the gateway is as healthy as its baseline."""
 
     def __init__(self, baseline: Baseline, *, healthy_s: float, patience_s: float, now_s: float) -> None:
         """The gateway must become healthy within `patience_s`, and then be healthy for `healthy_s`."""
@@ -58,7 +58,7 @@ class Trial:
         self._healthy_left_s = healthy_s
         self._unhealthy_left_s = patience_s
         self._seen_s = now_s
-        self._running_s = math.inf  # when the change was first seen to run
+        self._running_s = math.inf  # when the change was first seen running
         self._served_s = math.inf  # when it had been healthy for long enough
         self._has_been_healthy = False
         self._was_healthy = False  # in the last snapshot
@@ -68,13 +68,13 @@ class Trial:
         self._progress: Final[Counter[str]] = Counter()
 
     def waive(self, subjects: Iterable[str]) -> None:
-        """Accept that these are worse than before: "link plc", "device meter", "destination lab"."""
+        """Ignore regressions of these subjects, such as "link plc", "device meter" or "destination lab"."""
         self._waived.update(subjects)
 
     def see(self, now_s: float, snapshot: GatewaySnapshot | None, absence: str = "") -> Verdict:
-        """Judge a snapshot that was taken with `Probing.MISSING`. It may be called again after `KEEP`.
+        """Evaluate a snapshot that was taken with `Probing.MISSING`. May be called again after `KEEP`.
 
-        `snapshot` is None while the change does not run, and `absence` then says why.
+        `snapshot` is None while the changed gateway is not running, and `absence` then gives the reason.
         """
         passed_s, self._seen_s = now_s - self._seen_s, now_s
         if snapshot is None:
@@ -97,7 +97,7 @@ class Trial:
         self._was_healthy = True
         if self._healthy_left_s > 0:
             return Verdict(Outcome.WAITING)
-        self._served_s = min(self._served_s, now_s)  # what was acknowledged earlier may have been a backlog
+        self._served_s = min(self._served_s, now_s)  # earlier acknowledgements may have been for a backlog
         awaited = self._texts(self._uplinks.awaited(self._served_s, snapshot, self._waived))
         return Verdict(Outcome.WAITING if awaited else Outcome.KEEP, awaited=awaited)
 
@@ -143,5 +143,5 @@ class Trial:
 
 
 def patience_for(healthy_s: float) -> float:
-    """Return how long a gateway may take to become healthy, if it then must be for `healthy_s`."""
+    """Return the timeout for becoming healthy, given that the gateway must then stay healthy for `healthy_s`."""
     return min(max(healthy_s / 2, PATIENCE_S_MIN), PATIENCE_S_MAX)

@@ -4,7 +4,7 @@ All are in `STATE/configuration`:
 
 - `change` is the undo record of `FileSet`. While it exists, the change can still be rolled back.
 - `restart` allows exactly one start with the new configuration. Without it, a start rolls the change back.
-- `reverted` describes the last rollback, until the next change is kept.
+- `reverted` describes the last rollback, until the next change is committed.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ class Reverted(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A change that was rolled back."""
 
     by: str  # who applied it
-    why: str  # it was rolled back
+    why: str  # reason for the rollback
     applied_ms: int = 0
-    aside: tuple[str, ...] = ()  # copies of files that were edited by hand during the trial
+    aside: tuple[str, ...] = ()  # copies of files that were edited manually while the change was pending
 
 
 class TrialState(msgspec.Struct, kw_only=True):
@@ -58,7 +58,7 @@ class TrialState(msgspec.Struct, kw_only=True):
 
 
 class TrialRecord:
-    """Reads and writes these files. Every method blocks and raises `StorageError`."""
+    """Reads and writes the transaction's files. Every method blocks and may raise `StorageError`."""
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
         change = configuration_change(state)
@@ -73,18 +73,22 @@ class TrialRecord:
         return self._restart.path
 
     def save_restart(self, trial: TrialState) -> None:
-        """Store the trial for the next start."""
+        """Store the transaction state for the next start."""
         self._restart.write(msgspec.json.encode(trial))
 
     def load_restart(self) -> TrialState | None:
-        """Return the stored trial, if it belongs to the pending change."""
-        change, trial = self.files.pending(), self._restart.read_json(TrialState | None, default=None)  # type: ignore[arg-type]  # a union is no class
-        if change is None or trial is None or change.about != trial.about():
+        """Return the stored transaction state if it belongs to the pending change, otherwise None."""
+        # a union is no class
+        change, state = self.files.pending(), self._restart.read_json(TrialState | None, default=None)  # type: ignore[arg-type]
+        if change is None or state is None or change.about != state.about():
             return None
-        return trial
+        return state
 
     def clear_restart(self) -> None:
-        """Remove the stored trial. A later start rolls the change back, unless it is kept first."""
+        """Remove the stored transaction state.
+
+        A later start rolls the change back, unless it is committed first.
+        """
         self._remove(self._restart.path)
 
     def keep(self) -> None:
@@ -98,17 +102,18 @@ class TrialRecord:
         change = self.files.pending()
         if change is None:
             return None
-        self.clear_restart()  # first: after a power cut, the start must not try half of the change
-        aside = self.files.put_back()
+        # do this first, so that a start after a power cut does not use a half-restored configuration
+        self.clear_restart()
+        edited_copies = self.files.put_back()
         by, applied_ms = change.about.get("by", ""), int(change.about.get("applied_ms", "0"))
-        reverted = Reverted(by=by, why=why, applied_ms=applied_ms, aside=aside)
-        facts = {"reason": why, "changed_by": by, "kept_aside": ", ".join(aside) or "nothing"}
+        reverted = Reverted(by=by, why=why, applied_ms=applied_ms, aside=edited_copies)
+        facts = {"reason": why, "changed_by": by, "kept_aside": ", ".join(edited_copies) or "nothing"}
         _log.warning("rolled back to the previous configuration", extra=facts)
         self._reverted.write(msgspec.json.encode(reverted))
         return reverted
 
     def reverted(self) -> Reverted | None:
-        """Return the last rollback, unless a change has been kept since."""
+        """Return the last rollback, unless a change has been committed since."""
         data = self._reverted.read()
         return None if data is None else msgspec.json.decode(data, type=Reverted)
 

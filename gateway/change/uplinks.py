@@ -1,4 +1,4 @@
-"""Follows the deliveries of the uplinks during a trial."""
+"""Monitors the deliveries of the uplinks after a change."""
 
 from __future__ import annotations
 
@@ -10,16 +10,17 @@ from gateway.change.baseline import Baseline
 from gateway.change.findings import Finding
 from gateway.change.snapshot import GatewaySnapshot
 
-QUIET_S_MAX: Final = 30.0  # without an acknowledgement while values change, for an uplink that was busy
+# longest time that a previously busy uplink may go without an acknowledgement while values change
+QUIET_S_MAX: Final = 30.0
 
 
 class UplinkComparison:
-    """An uplink that delivered values before must be connected and deliver again."""
+    """Checks that each uplink that delivered values before a change is connected and delivers again."""
 
     def __init__(self, before: Baseline) -> None:
         self._before: Final = before
         self._acknowledged: Final[dict[str, int]] = {}
-        self._acknowledged_s: Final[dict[str, float]] = {}  # when that last rose
+        self._acknowledged_s: Final[dict[str, float]] = {}  # when each count last increased
 
     def observe(self, now_s: float, now: GatewaySnapshot) -> None:
         """Record a snapshot."""
@@ -50,13 +51,16 @@ class UplinkComparison:
         return has_work and self._acknowledged_s.get(name, -math.inf) < since_s
 
     def _judged(self, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[tuple[str, bool]]:
-        """Yield names, and whether each was busy. A new uplink may be a removed one under another name."""
+        """Yield each uplink to check, and whether it was busy.
+
+        A new uplink may be a removed one that was renamed.
+        """
         before = self._before
-        gone = before.delivering.difference(now.uplinks)
+        removed = before.delivering.difference(now.uplinks)
         for name in sorted(now.uplinks):
             if f"uplink {name}" in waived:
                 continue
             if name in before.delivering:
                 yield name, name in before.busy
-            elif gone and name not in before.uplinks:
-                yield name, gone <= before.busy
+            elif removed and name not in before.uplinks:
+                yield name, removed <= before.busy

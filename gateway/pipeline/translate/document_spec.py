@@ -1,4 +1,4 @@
-"""What a map between documents says, before it is compiled."""
+"""The specification of a document map, before it is compiled."""
 
 from __future__ import annotations
 
@@ -14,56 +14,58 @@ JSON: Final = "json"
 
 
 class Form(Enum):
-    """What a field is taken for."""
+    """The type as which a field is interpreted."""
 
     TEXT = "text"
-    NUMBER = "number"  # with all its digits
-    TIME = "time"  # ISO 8601, as exact as the document has it
+    NUMBER = "number"  # keeps all its digits
+    TIME = "time"  # ISO 8601, with the precision that the document has
 
 
 class FieldSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """One field: where it stands, and what is made of it."""
+    """A field of a document map: its path and how its value is converted."""
 
     name: str
     at: str = ""
     body: Any = None  # instead of `at`: a body that gives one value; it can use earlier fields
-    unless: tuple[str, ...] = ()  # earlier fields; if one of them exists, this one is absent
+    unless: tuple[str, ...] = ()  # earlier fields; if one of them exists, this field is absent
     form: Form = Form.TEXT
-    values: tuple[tuple[str, str], ...] = ()  # codes of the document → ours; another code is refused
-    when: tuple[tuple[str, tuple[str, ...]], ...] = ()  # place → what must stand there, else it is absent
+    values: tuple[tuple[str, str], ...] = ()  # document code → output code; any other code is rejected
+    # path → allowed values; the field is absent if there is no match
+    when: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
 
 class SetSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """What stands at one place of a document that is made: a text with {fields} in it, or a value."""
+    """An assignment to one path of the output document: a text with {field} placeholders, or a constant."""
 
     at: str
     text: str | int | bool
-    needs: str = ""  # a field without which it is left out, for texts without one
+    needs: str = ""  # for texts without placeholders: skip the assignment if this field is absent
 
 
 class OutputSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """One message for each part: an object of fields, or a document.
+    """An output that produces one message per document part: an object of fields, or a document.
 
-    Of several `sets` at one place the first that is not left out counts. A `body` is written instead of them:
-    see `translate/body.py`.
+    If several `sets` have the same path, the first that is not skipped applies. A `body` replaces `sets`: see
+    `translate/body.py`.
     """
 
     topic: str
     type: str = JSON
-    sets: tuple[SetSpec, ...] = ()  # none: all fields by their names
+    sets: tuple[SetSpec, ...] = ()  # if empty, all fields are written under their names
     body: Any = None
 
 
 class DocumentSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """A whole map for documents of one type."""
+    """A complete map for documents of one type."""
 
     type: str
-    when: tuple[tuple[str, tuple[str, ...]], ...] = ()  # which documents, or parts, it is for
-    one_of: tuple[str, ...] = ()  # fields of which one must be there, else it is not for that part
+    # selects the documents or parts to which the map applies
+    when: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    one_of: tuple[str, ...] = ()  # the map applies to a part only if at least one of these fields is present
     each: str = ""
     fields: tuple[FieldSpec, ...] = ()
-    shapes: Mapping[str, Any] = {}  # for bodies
+    shapes: Mapping[str, Any] = {}  # named templates that bodies can use
     tables: Tables = {}
-    patient: tuple[str, str] | None = None  # names of the fields with device and time
-    needs_patient: bool = True  # a document of a device that nobody had is refused
+    patient: tuple[str, str] | None = None  # names of the fields that hold the device and the time
+    needs_patient: bool = True  # reject a document if no patient was assigned to its device
     outputs: tuple[OutputSpec, ...]

@@ -1,4 +1,4 @@
-"""The zone of a time in a document: its own, else that of the document's header, else that of the source."""
+"""Time zones for times in documents: the time's own zone, else the header's, else the source's."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class ZonedKind(Protocol):
 
     @property
     def zone_place(self) -> str:
-        """The place of an offset such as `+0100`, or of a time that ends with one."""
+        """The field path of an offset such as `+0100`, or of a time that ends with one."""
         ...
 
 
@@ -55,8 +55,8 @@ def with_zone(time: str) -> str:
     if not _LOCAL_TIME.fullmatch(time):
         return time
     header, source = _DEFAULTS.get()
-    if found := _HEADER_OFFSET.fullmatch(header.strip()):
-        return f"{time}{found[1]}:{found[2]}"
+    if match := _HEADER_OFFSET.fullmatch(header.strip()):
+        return f"{time}{match[1]}:{match[2]}"
     if source.name is None:
         source.warn(
             "found a time without a zone, expected a zone in the document or `time_zone` at the source"

@@ -1,4 +1,4 @@
-"""Three ways to write the same object: JSON (RFC 8259), MessagePack and CBOR (RFC 8949)."""
+"""Object encodings for payloads: JSON (RFC 8259), MessagePack and CBOR (RFC 8949)."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ import msgspec
 from gateway.core.point import Value
 from gateway.pipeline.translate.payload import Format, encode
 
-# Floats that are no number, as each encoder writes them: in eight bytes, CBOR's in two.
+# NaN and infinity as each encoder writes them: eight bytes in MessagePack, two in CBOR.
 _MSGPACK_NOT_FINITE: Final = re.compile(rb"\xcb[\x7f\xff][\xf0-\xff]")
 _CBOR_NOT_FINITE: Final = re.compile(rb"\xf9[\x7c-\x7f\xfc-\xff]")
 
 
 class Encoding:
-    """Writes objects whose parts may be put together by hand.
+    """An encoder that also exposes the delimiters for assembling an object manually.
 
-    That is `open`, each name, `colon` and value with `between` between them, and `close`.
+    An object is `open`, then each name, `colon` and value, separated by `between`, and then `close`.
     """
 
     __slots__ = ("_not_finite", "between", "close", "colon", "encode", "null", "open")
@@ -36,7 +36,7 @@ class Encoding:
         close: bytes = b"",
         not_finite: re.Pattern[bytes] | None = None,
     ) -> None:
-        """`opening(pairs)` starts an object; `not_finite` finds numbers that we do not write."""
+        """`opening(pairs)` returns the start of an object; `not_finite` matches encoded NaN and infinity."""
         self.encode: Final = encode
         self.open: Final = opening
         self.colon: Final = colon
@@ -46,27 +46,30 @@ class Encoding:
         self._not_finite = not_finite
 
     def value(self, value: Value) -> bytes:
-        """One value; null where it is none or no finite number."""
+        """Encode one value. None and non-finite numbers become null."""
         if self._not_finite is not None and value.__class__ is float and not math.isfinite(value):
             return self.null
         return self.encode(value)
 
     def nulls(self, text: bytes, values: Iterable[Value]) -> int:
-        """How many of the values are null or no number in their text; never too few."""
+        """Count the values that are null or non-finite in the encoded `text`.
+
+        May overcount, never undercounts.
+        """
         if self._not_finite is None:
             return text.count(b"null") if b"null" in text else 0
         return tuple(values).count(None) + len(self._not_finite.findall(text))
 
 
 def _map_head(count: int) -> bytes:
-    """The MessagePack specification, "map format family"."""
+    """Return the header of a MessagePack map (specification: "map format family")."""
     if count < 16:
         return bytes([0x80 | count])
     return b"\xde" + count.to_bytes(2, "big") if count < 1 << 16 else b"\xdf" + count.to_bytes(4, "big")
 
 
 def _cbor_head(count: int) -> bytes:
-    """RFC 8949 §3.1, major type 5."""
+    """Return the header of a CBOR map (RFC 8949 §3.1, major type 5)."""
     if count < 24:
         return bytes([0xA0 | count])
     for code, size in ((0xB8, 1), (0xB9, 2)):
@@ -81,7 +84,7 @@ MSGPACK: Final = Encoding(msgspec.msgpack.Encoder().encode, opening=_map_head, n
 
 @functools.cache
 def encoding_of(form: Format) -> Encoding:
-    """The encoding of a format whose payload is an object. `cbor2` is loaded where it is wanted."""
+    """Return the encoding for a format whose payload is an object. `cbor2` is imported on demand."""
     if form is Format.CBOR:
         from cbor2 import dumps
 

@@ -1,9 +1,11 @@
-"""Expressions over a value: `value / 60`, `"high" if value > 80 else "normal"`. Compiled once, bounded work.
+"""Expressions over a value: `value / 60`, `"high" if value > 80 else "normal"`.
 
-The source is parsed as a Python expression and every node is checked against a list: numbers, texts, truth
-values, known names, arithmetic, comparison, `and or not`, `if else`, and calls of the functions below.
-Whatever else is there is refused with its place. Integers cannot grow beyond what the length of the source
-allows: `**` works on floats.
+Compiled once, with bounded cost.
+
+The source is parsed as a Python expression and every node is checked against an allowlist: numbers, strings,
+booleans, known names, arithmetic, comparisons, `and or not`, `if else`, and calls of the functions below.
+Anything else is rejected with its position. The length of the source bounds the size of integers, because
+`**` works on floats.
 """
 
 from __future__ import annotations
@@ -26,26 +28,26 @@ from gateway.core.time_spans import OVER_NUMBERS
 from gateway.pipeline.translate.faults import nearest
 
 # Limit (Configuration): Characters in an expression.
-# Beyond: The configuration is refused.
+# Beyond: The configuration is rejected.
 SOURCE_CHARACTERS_MAX: Final = 1000
 # Limit (Configuration): Operators and operands in an expression.
-# Beyond: The configuration is refused.
+# Beyond: The configuration is rejected.
 NODES_MAX: Final = 300
 # Limit (Configuration): Levels of nesting in an expression.
-# Beyond: The configuration is refused.
+# Beyond: The configuration is rejected.
 DEPTH_MAX: Final = 40
 TEXT_CHARACTERS_MAX: Final = 128
-WHOLE_MAX: Final = 2**64  # of numbers written out
+WHOLE_MAX: Final = 2**64  # largest integer literal
 SHIFT_MAX: Final = 63
-DIGITS_MAX: Final = 15  # of round(x, digits)
-ARGUMENTS_MAX: Final = 1000  # of what takes any number of values
-DETECTED_MAX: Final = 64  # tags that are looked at together: their covariances are kept
+DIGITS_MAX: Final = 15  # largest `digits` in round(x, digits)
+ARGUMENTS_MAX: Final = 1000  # for variadic functions
+DETECTED_MAX: Final = 64  # tags that one detector analyses together; it stores their covariances
 NAMES: Final = ("value", "prev", "dt", "now")
 Function: TypeAlias = Callable[..., Any]
 
 
 class Kind(enum.Enum):
-    """The type of a part of an expression."""
+    """The type of a subexpression."""
 
     BOOL = "true or false"
     INT = "a whole number"
@@ -54,7 +56,7 @@ class Kind(enum.Enum):
 
     @property
     def is_number(self) -> bool:
-        """Whether one can calculate with it."""
+        """Whether the type is numeric."""
         return self in {Kind.INT, Kind.FLOAT}
 
 
@@ -67,7 +69,7 @@ KIND_OF: Final = {
 
 
 class ExpressionError(ValueError):
-    """`found` and `expected` of a source that is no expression; `position` counts characters from 1."""
+    """An invalid expression, described by `found` and `expected`. `position` counts characters from 1."""
 
     def __init__(self, found: str, expected: str, *, position: int) -> None:
         self.found = f"{found} at character {position}"
@@ -77,17 +79,17 @@ class ExpressionError(ValueError):
 
 
 class Expression(msgspec.Struct, frozen=True):
-    """A compiled expression: `call` takes the values of `names` in order.
+    """A compiled expression. `call` takes the values of `names` in order.
 
-    It may raise ArithmeticError or ValueError (a division by zero, a root of a negative number), and nothing
-    else where each value is of the kind it was compiled for.
+    It may raise ArithmeticError or ValueError (division by zero, root of a negative number). It raises
+    nothing else if each value has the type for which it was compiled.
     """
 
     source: str
-    kind: Kind  # of the result
-    names: tuple[str, ...]  # that it uses, in the order of NAMES
+    kind: Kind  # type of the result
+    names: tuple[str, ...]  # names that the expression uses, in the order of NAMES
     call: Function
-    tree: ast.expr  # checked, for `expression_inverse`
+    tree: ast.expr  # validated syntax tree, for `expression_inverse`
 
 
 def _clamp(value: float, low: float, high: float) -> float:
@@ -119,7 +121,7 @@ def _count(*values: bool) -> int:
 
 
 def middle(*values: float) -> float:
-    """The median."""
+    """Return the median."""
     ordered, middle = sorted(values), len(values) // 2
     return ordered[middle] if len(values) % 2 else (ordered[middle - 1] + ordered[middle]) / 2
 
@@ -132,7 +134,7 @@ def _together(*values: float) -> tuple[float, ...]:
     return values
 
 
-# name → (function, fewest and most arguments, kind of the result; None: of the arguments)
+# name → (function, minimum and maximum argument count, result type or None for the arguments' type)
 FUNCTIONS: Final[dict[str, tuple[Function, int, int, Kind | None]]] = {
     "abs": (abs, 1, 1, None),
     "min": (min, 2, ARGUMENTS_MAX, None),
@@ -166,10 +168,10 @@ FUNCTIONS: Final[dict[str, tuple[Function, int, int, Kind | None]]] = {
     },
 }  # fmt: skip
 DETECTORS: Final = ("outlier", "season", "unusual", "despike")
-"""Functions that remember: the expression gives what they look at, and `flow/detectors.py` judges it."""
-_OF_BOOL: Final = ("int", "float", "bool")  # functions that take a truth value too
+"""Stateful functions. The expression returns only their inputs, which `flow/detectors.py` evaluates."""
+_OF_BOOL: Final = ("int", "float", "bool")  # functions that also accept a boolean
 _OF_WHOLE: Final = ("bit",)
-_OF_TRUTH: Final = ("any", "all", "count", "vote")  # of truth values alone
+_OF_TRUTH: Final = ("any", "all", "count", "vote")  # functions that accept only booleans
 _ARITHMETIC: Final = (ast.Add, ast.Sub, ast.Mult, ast.FloorDiv, ast.Mod)
 _BITWISE: Final = (ast.BitAnd, ast.BitOr, ast.BitXor)
 _DIVIDES: Final = (ast.Div, ast.FloorDiv, ast.Mod)
@@ -180,33 +182,36 @@ _ORDER: Final = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
 def compile_expression(
     source: str, *, value: Kind, names: tuple[str, ...] = NAMES, more: Mapping[str, Kind] | None = None
 ) -> Expression:
-    """Compile for a value of a kind; `prev` is of the same, `dt` and `now` are seconds.
+    """Compile an expression for a `value` of the given type.
 
-    `names` are those of NAMES that may be used, `more` further ones. Raises `ExpressionError`.
+    `prev` has the same type; `dt` and `now` are seconds.
+
+    `names` is the allowed subset of NAMES, and `more` adds further names. Raises `ExpressionError`.
     """
     kinds = {"value": value, "prev": value, "dt": Kind.FLOAT, "now": Kind.FLOAT}
-    known = {name: kinds[name] for name in names} | dict(more or {})
+    name_kinds = {name: kinds[name] for name in names} | dict(more or {})
     if len(source) > SOURCE_CHARACTERS_MAX:
         expected = f"at most {SOURCE_CHARACTERS_MAX}"
         raise ExpressionError(f"{len(source)} characters, ending", expected, position=len(source))
-    return compile_text(source, known)
+    return compile_text(source, name_kinds)
 
 
 def compile_text(
-    source: str, known: Mapping[str, Kind], *, nodes_max: int = NODES_MAX, detects: bool = False
+    source: str, name_kinds: Mapping[str, Kind], *, nodes_max: int = NODES_MAX, detects: bool = False
 ) -> Expression:
-    """Compile for these names, whatever the length of the source. Raises `ExpressionError`.
+    """Compile an expression over the given names, without a limit on its length. Raises `ExpressionError`.
 
-    `detects`: it may be one of DETECTORS, and nothing around it.
+    If `detects` is true, the outermost node may be a call of one of DETECTORS.
     """
     text = " ".join(source.split("\n")).strip()
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # what Python finds odd in a source is refused or harmless
+        # anything that Python warns about is either rejected later or harmless
+        warnings.simplefilter("ignore")
         tree = _parsed(text)
-    checker = _Checker(text, known, nodes_max, tree if detects else None)
+    checker = _Checker(text, name_kinds, nodes_max, tree if detects else None)
     kind = checker.check(tree, 0)
     checker.check_constants(tree)
-    used = tuple(name for name in known if name in checker.used)
+    used = tuple(name for name in name_kinds if name in checker.used)
     return Expression(source, kind, used, _function(tree, used), tree)
 
 
@@ -225,15 +230,15 @@ def _parsed(source: str) -> ast.expr:
 
 
 class _Checker:
-    """Goes through the tree once: refuses, and finds the kind of each part."""
+    """Validates a syntax tree in one pass and infers the type of each node."""
 
     def __init__(
-        self, source: str, known: Mapping[str, Kind], nodes_max: int, detector: ast.expr | None
+        self, source: str, name_kinds: Mapping[str, Kind], nodes_max: int, detector: ast.expr | None
     ) -> None:
         self._detector = detector
         self._nodes_max = nodes_max
         self._source = source
-        self._known = known
+        self._known = name_kinds
         self._nodes = 0
         self.used: set[str] = set()
 
@@ -268,7 +273,7 @@ class _Checker:
                 return self._refuse(node, self._shown(node), "numbers, names, operators and functions")
 
     def check_constants(self, node: ast.expr) -> None:
-        """Refuse a part without names that has no result, such as 10**10**10; after `check`."""
+        """Reject constant subexpressions that cannot be evaluated, such as 10**10**10. Call after `check`."""
         if not any(isinstance(part, ast.Name) and part.id in self._known for part in ast.walk(node)):
             try:
                 result = _function(node, ())()
@@ -286,17 +291,17 @@ class _Checker:
                 self.check_constants(part)
 
     def _constant(self, node: ast.Constant) -> Kind:
-        found = node.value
-        if isinstance(found, bool):
+        literal = node.value
+        if isinstance(literal, bool):
             return Kind.BOOL
-        if isinstance(found, int) and abs(found) <= WHOLE_MAX:
+        if isinstance(literal, int) and abs(literal) <= WHOLE_MAX:
             return Kind.INT
-        if isinstance(found, float) and math.isfinite(found):
+        if isinstance(literal, float) and math.isfinite(literal):
             return Kind.FLOAT
-        if isinstance(found, str):
-            if len(found) > TEXT_CHARACTERS_MAX:
-                self._refuse(node, f"a text of {len(found)} characters", f"at most {TEXT_CHARACTERS_MAX}")
-            if any("\ud800" <= character <= "\udfff" for character in found):
+        if isinstance(literal, str):
+            if len(literal) > TEXT_CHARACTERS_MAX:
+                self._refuse(node, f"a text of {len(literal)} characters", f"at most {TEXT_CHARACTERS_MAX}")
+            if any("\ud800" <= character <= "\udfff" for character in literal):
                 self._refuse(node, "half a surrogate pair", "Unicode text")
             return Kind.STRING
         return self._refuse(node, self._shown(node), "a number of 64 bits, a text, True or False")
@@ -353,8 +358,8 @@ class _Checker:
     def _call(self, node: ast.Call, depth: int) -> Kind:
         if not isinstance(node.func, ast.Name) or node.keywords:
             self._refuse(node, self._shown(node), "a function by its name, and its arguments in order")
-        known = FUNCTIONS.get(node.func.id)
-        if known is None:
+        signature = FUNCTIONS.get(node.func.id)
+        if signature is None:
             near = nearest(node.func.id, FUNCTIONS)
             self._refuse(node, f"the function {node.func.id[:40]!r}", f"one of {', '.join(FUNCTIONS)}{near}")
         name = node.func.id
@@ -362,21 +367,21 @@ class _Checker:
             self._refuse(
                 node, f"{name} within an expression", f"{name}(…) alone, as a tag without an address"
             )
-        _, fewest, most, kind = known
+        _, fewest, most, kind = signature
         if not fewest <= len(node.args) <= most:
-            wanted = str(fewest) if fewest == most else f"{fewest} to {most}"
+            expected = str(fewest) if fewest == most else f"{fewest} to {most}"
             if name in OVER_NUMBERS:
-                wanted += "; of one tag over time: every: 15m or over: 1h beside expr"
+                expected += "; of one tag over time: every: 15m or over: 1h beside expr"
             count = len(node.args)
-            self._refuse(node, f"{name} with {counted(count, 'argument')}", wanted)
+            self._refuse(node, f"{name} with {counted(count, 'argument')}", expected)
         kinds = [self.check(part, depth) for part in node.args]
-        for part, found in zip(node.args, kinds, strict=True):
+        for part, argument_kind in zip(node.args, kinds, strict=True):
             if name in _OF_WHOLE:
-                self._want(part, found, Kind.INT)
+                self._want(part, argument_kind, Kind.INT)
             elif name in _OF_TRUTH:
-                self._want(part, found, Kind.BOOL)
-            elif not (found is Kind.BOOL and name in _OF_BOOL):
-                self._number(part, found)
+                self._want(part, argument_kind, Kind.BOOL)
+            elif not (argument_kind is Kind.BOOL and name in _OF_BOOL):
+                self._number(part, argument_kind)
         if name == "round":
             return self._round(node, kinds[0])
         if name == "bit":
@@ -390,8 +395,8 @@ class _Checker:
         return kind
 
     def _written_out(self, node: ast.expr, most: int) -> None:
-        found = node.value if isinstance(node, ast.Constant) else None
-        if not isinstance(found, int) or isinstance(found, bool) or not 0 <= found <= most:
+        literal = node.value if isinstance(node, ast.Constant) else None
+        if not isinstance(literal, int) or isinstance(literal, bool) or not 0 <= literal <= most:
             self._refuse(node, self._shown(node), f"a number from 0 to {most} written out")
 
     def _common(self, node: ast.expr, kinds: list[Kind]) -> Kind:
@@ -402,9 +407,9 @@ class _Checker:
         first, second = dict.fromkeys(kinds)
         return self._refuse(node, f"{first.value} and {second.value}", "one kind for both")
 
-    def _want(self, node: ast.expr, kind: Kind, wanted: Kind) -> Kind:
-        if kind is not wanted:
-            self._refuse(node, f"{kind.value} ({self._shown(node)})", wanted.value)
+    def _want(self, node: ast.expr, kind: Kind, expected: Kind) -> Kind:
+        if kind is not expected:
+            self._refuse(node, f"{kind.value} ({self._shown(node)})", expected.value)
         return kind
 
     def _number(self, node: ast.expr, kind: Kind) -> Kind:
@@ -426,7 +431,9 @@ def _is_zero(node: ast.expr) -> bool:
 
 
 class _Powers(ast.NodeTransformer):
-    """`a ** b` becomes `pow(a, b)`, on floats: integers would grow, roots of negative ones turn complex."""
+    """Rewrites `a ** b` to float `pow(a, b)`, which avoids huge integers and complex roots of negative
+    numbers.
+    """
 
     def visit_BinOp(self, node: ast.BinOp) -> ast.expr:
         self.generic_visit(node)
@@ -437,25 +444,26 @@ class _Powers(ast.NodeTransformer):
 
 
 class _Places(ast.NodeTransformer):
-    """A name becomes `values[its place]`."""
+    """Rewrites each name to `values[index]`."""
 
     def __init__(self, places: Mapping[str, int]) -> None:
         self._places = places
 
     def visit_Name(self, node: ast.Name) -> ast.expr:
-        place = self._places.get(node.id)
-        if place is None:
+        index = self._places.get(node.id)
+        if index is None:
             return node
-        return ast.Subscript(ast.Name("values", ast.Load()), ast.Constant(place), ast.Load())
+        return ast.Subscript(ast.Name("values", ast.Load()), ast.Constant(index), ast.Load())
 
 
 def compile_block(parts: Iterable[tuple[Mapping[str, int], Expression]]) -> Function:
-    """One function of a sequence of values, for the results of many expressions.
+    """Compile many expressions into one function that takes a sequence of values and returns a tuple of
+    results.
 
-    Each comes with the places of the values that its names mean; the results are a tuple. It raises what one
-    of them raises.
+    Each expression comes with a mapping from its names to indices in that sequence. An exception in any
+    expression propagates.
     """
-    results = [_Places(places).visit(copy.deepcopy(one.tree)) for places, one in parts]
+    results = [_Places(indices).visit(copy.deepcopy(expression.tree)) for indices, expression in parts]
     return _function(ast.Tuple(results, ast.Load()), ("values",))
 
 
@@ -464,9 +472,9 @@ def _function(tree: ast.expr, names: tuple[str, ...]) -> Function:
     arguments = ast.arguments(
         posonlyargs=[], args=[ast.arg(name) for name in names], kwonlyargs=[], kw_defaults=[], defaults=[]
     )
-    made = ast.fix_missing_locations(ast.Expression(ast.Lambda(arguments, body)))
-    code: CodeType = compile(made, "<expression>", "eval")
-    space: dict[str, Any] = {name: known[0] for name, known in FUNCTIONS.items()}
+    lambda_tree = ast.fix_missing_locations(ast.Expression(ast.Lambda(arguments, body)))
+    code: CodeType = compile(lambda_tree, "<expression>", "eval")
+    space: dict[str, Any] = {name: signature[0] for name, signature in FUNCTIONS.items()}
     space["__builtins__"] = {}
-    function: Function = eval(code, space)  # noqa: S307  # of checked nodes alone: see the top
+    function: Function = eval(code, space)  # noqa: S307  # all nodes are validated: see the module docstring
     return function

@@ -1,4 +1,4 @@
-"""Expressions read backward: from what a command asks for to what the device is to be given."""
+"""Inverts expressions, to convert the value of a command to the raw value that is written to the device."""
 
 from __future__ import annotations
 
@@ -14,10 +14,11 @@ Inverse = Callable[[Value], Value]
 
 
 def invert(expression: Expression, *, into: ValueType) -> Inverse | None:
-    """Takes a result to the value that gives it, exactly where that is of the type `into`, else the nearest.
+    """Return a function that maps a result back to its input, rounded to the nearest value of the type
+    `into`.
 
-    Only chains of + - * / with numbers written out, and `not`, have an inverse; None for others. It raises
-    ArithmeticError where the number is beyond what a float holds.
+    Only chains of + - * / with literals, and `not`, have an inverse; return None for others. The function
+    raises ArithmeticError if the number overflows a float.
     """
     if expression.names != ("value",):
         return None
@@ -33,8 +34,8 @@ def invert(expression: Expression, *, into: ValueType) -> Inverse | None:
     def inverse(result: Value) -> Value:
         if not isinstance(result, int | float):
             raise ArithmeticError(f"found {result!r}, expected a number")
-        found = (Fraction(result) - offset) / factor
-        return round(found) if into is ValueType.INT else float(found)
+        exact = (Fraction(result) - offset) / factor
+        return round(exact) if into is ValueType.INT else float(exact)
 
     return inverse
 
@@ -57,13 +58,16 @@ def _inverse_of_bool(tree: ast.expr) -> Inverse | None:
 
 
 def _line(tree: ast.expr) -> Line | None:
-    """Factor and offset of a part; a factor of 0 is a number alone. None where it is no line."""
+    """Return the factor and offset of a linear expression, or None if it is not linear.
+
+    A constant has factor 0.
+    """
     match tree:
         case ast.Name():
             return Fraction(1), Fraction(0)
         case ast.Constant():
             is_number = isinstance(tree.value, int | float) and not isinstance(tree.value, bool)
-            # As it is written: 0.1 is a tenth, not the nearest float.
+            # Use the decimal notation: 0.1 is exactly a tenth, not the nearest float.
             return (Fraction(0), Fraction(repr(tree.value))) if is_number else None
         case ast.UnaryOp(op=ast.USub()):
             inner = _line(tree.operand)

@@ -1,8 +1,8 @@
-"""Expressions over tags: `pump-1/power + pump-2/power`, with names as they stand in the configuration.
+"""Expressions over tags, such as `pump-1/power + pump-2/power`, with names as in the configuration.
 
-A name has letters, digits and `. _ -`, and `/` between device and tag, all without spaces: so a minus or a
-division between two names has spaces around it. What would have two meanings is refused, never guessed.
-`sum(feeder-*/power)` is of every tag that the pattern matches, without the one that is calculated.
+A name has letters, digits and `. _ -`, and `/` between device and tag, all without spaces. A minus or
+division between two names therefore needs spaces around it. Ambiguous input is rejected.
+`sum(feeder-*/power)` covers every tag that matches the pattern, except the calculated tag itself.
 """
 
 from __future__ import annotations
@@ -46,37 +46,37 @@ _STAND_IN: Final = re.compile(r"_(\d+)_")  # no name starts with _
 
 
 class Input(msgspec.Struct, frozen=True):
-    """What an expression uses of a tag: its value, or the one before."""
+    """An input of an expression: the current or the previous value of a tag."""
 
     tag: str  # device/tag
     is_before: bool = False
 
 
 class Calculation(msgspec.Struct, frozen=True):
-    """A compiled expression over tags: its `call` takes what `names` say, then the values of `inputs`."""
+    """A compiled expression over tags. Its `call` takes the values of `names`, then those of `inputs`."""
 
     expression: Expression
-    names: tuple[str, ...]  # of OWN_NAMES
+    names: tuple[str, ...]  # subset of OWN_NAMES
     inputs: tuple[Input, ...]
 
 
 def compile_over_tags(
     source: str, *, device: str, kinds: Mapping[str, Kind], result: Kind, tag: str = "", value: str = ""
 ) -> Calculation:
-    """Compile an expression of a tag of `device`, where `prev` is of the kind `result`.
+    """Compile the expression of a tag of `device`. `prev` has the type `result`.
 
-    `kinds` has what there is by device/tag. `tag` is the one that is calculated, which no pattern means,
-    `value` the one, if any, that this name stands for. Raises `ExpressionError`.
+    `kinds` has the types of the available tags by device/tag. `tag` is the calculated tag, which patterns
+    never match. `value` is the tag, if any, to which the name `value` refers. Raises `ExpressionError`.
     """
     if len(source) > SOURCE_CHARACTERS_MAX:
         expected = f"at most {SOURCE_CHARACTERS_MAX}"
         raise ExpressionError(f"{len(source)} characters, ending", expected, position=len(source))
     writing = _Writing(source, device, kinds, value, tag)
     text = _PIECE.sub(writing.replaced, source)
-    known = {"prev": result, "dt": Kind.FLOAT, "now": Kind.FLOAT}
-    known |= {f"_{place}_": kinds[one.tag] for place, one in enumerate(writing.inputs)}
+    name_kinds = {"prev": result, "dt": Kind.FLOAT, "now": Kind.FLOAT}
+    name_kinds |= {f"_{index}_": kinds[tag_input.tag] for index, tag_input in enumerate(writing.inputs)}
     try:
-        expression = _compiled(text, tuple(known.items()), NODES_MAX + len(writing.inputs))
+        expression = _compiled(text, tuple(name_kinds.items()), NODES_MAX + len(writing.inputs))
     except ExpressionError as error:
         raise writing.in_words(error) from None
     used = tuple(name for name in expression.names if name in OWN_NAMES)
@@ -84,13 +84,13 @@ def compile_over_tags(
 
 
 @functools.lru_cache(maxsize=1024)
-def _compiled(text: str, known: tuple[tuple[str, Kind], ...], nodes_max: int) -> Expression:
-    """Tags of one template share theirs, and so do the points of one bridge: only their inputs differ."""
-    return compile_text(text, dict(known), nodes_max=nodes_max, detects=True)
+def _compiled(text: str, name_kinds: tuple[tuple[str, Kind], ...], nodes_max: int) -> Expression:
+    """Compile with a cache. Tags of one template, or points of one bridge, differ only in their inputs."""
+    return compile_text(text, dict(name_kinds), nodes_max=nodes_max, detects=True)
 
 
 class _Writing:
-    """Puts a stand-in for each tag, and knows afterwards what stood where."""
+    """Replaces each tag name with a placeholder and records the positions, for error messages."""
 
     def __init__(self, source: str, device: str, kinds: Mapping[str, Kind], value: str, tag: str) -> None:
         self._source = source
@@ -98,49 +98,52 @@ class _Writing:
         self._tag = tag
         self._kinds = kinds
         self._value = value
-        self._moved: list[tuple[int, int]] = []  # (end in the text with stand-ins, by how much it is off)
+        # (end position in the rewritten text, offset from the source)
+        self._moved: list[tuple[int, int]] = []
         self._off = 0
         self._places: dict[Input, int] = {}
         self.inputs: list[Input] = []
 
-    def replaced(self, found: re.Match[str]) -> str:
-        if found["before"] is not None:
+    def replaced(self, match: re.Match[str]) -> str:
+        if match["before"] is not None:
             return self._stand_in(
-                found, Input(self._resolved(found["of"], found.start("of")), is_before=True)
+                match, Input(self._resolved(match["of"], match.start("of")), is_before=True)
             )
-        if found["pattern"] is not None:
-            matched = self._all_of(found["pattern"], found.start("pattern"), found["over"])
-            return self._moved_to(found, found["over"] + matched)
-        if found["tag"] is not None:
-            return self._stand_in(found, Input(self._resolved(found["tag"], found.start())))
-        name = found["name"]
+        if match["pattern"] is not None:
+            matched = self._all_of(match["pattern"], match.start("pattern"), match["over"])
+            return self._moved_to(match, match["over"] + matched)
+        if match["tag"] is not None:
+            return self._stand_in(match, Input(self._resolved(match["tag"], match.start())))
+        name = match["name"]
         if name is None or name in _WORDS:
-            return found[0]
-        is_call = self._source[found.end() :].lstrip().startswith("(")
+            return match[0]
+        is_call = self._source[match.end() :].lstrip().startswith("(")
         if name in FUNCTIONS and (is_call or self._full(name) not in self._kinds):
-            return found[0]
-        return self._stand_in(found, Input(self._resolved(name, found.start())))
+            return match[0]
+        return self._stand_in(match, Input(self._resolved(name, match.start())))
 
     def in_words(self, error: ExpressionError) -> ExpressionError:
-        """The same with what the user wrote."""
+        """Return the error with the tag names and the position of the original source."""
         position = error.position
         for end, off in reversed(self._moved):
             if error.position > end:
                 position = error.position + off
                 break
-        found = error.found.removesuffix(f" at character {error.position}")
+        description = error.found.removesuffix(f" at character {error.position}")
         return ExpressionError(
-            self._named(found), self._named(error.expected), position=min(position, len(self._source) + 1)
+            self._named(description),
+            self._named(error.expected),
+            position=min(position, len(self._source) + 1),
         )
 
     def _named(self, text: str) -> str:
         return _STAND_IN.sub(lambda found: self._shown(int(found[1])), text)
 
-    def _shown(self, place: int) -> str:
-        if place >= len(self.inputs):
-            return f"_{place}_"
-        one = self.inputs[place]
-        return f"prev({one.tag})" if one.is_before else one.tag
+    def _shown(self, index: int) -> str:
+        if index >= len(self.inputs):
+            return f"_{index}_"
+        tag_input = self.inputs[index]
+        return f"prev({tag_input.tag})" if tag_input.is_before else tag_input.tag
 
     def _all_of(self, pattern: str, start: int, function: str) -> str:
         matches = glob(pattern).fullmatch
@@ -149,22 +152,22 @@ class _Writing:
             expected = f"a pattern that matches 1 to {ARGUMENTS_MAX} tags"
             raise ExpressionError(f"{pattern!r}, which matches {len(names)}", expected, position=start + 1)
         if len(names) == 1 and function.startswith(("min", "max", "median", "vote", "unusual")):
-            names *= 2  # these take two at least
+            names *= 2  # these functions need at least two arguments
         return ", ".join([self._place_of(Input(name)) for name in names])
 
-    def _place_of(self, one: Input) -> str:
-        place = self._places.setdefault(one, len(self.inputs))
-        if place == len(self.inputs):
-            self.inputs.append(one)
-        return f"_{place}_"
+    def _place_of(self, tag_input: Input) -> str:
+        index = self._places.setdefault(tag_input, len(self.inputs))
+        if index == len(self.inputs):
+            self.inputs.append(tag_input)
+        return f"_{index}_"
 
-    def _stand_in(self, found: re.Match[str], one: Input) -> str:
-        return self._moved_to(found, self._place_of(one))
+    def _stand_in(self, match: re.Match[str], tag_input: Input) -> str:
+        return self._moved_to(match, self._place_of(tag_input))
 
-    def _moved_to(self, found: re.Match[str], text: str) -> str:
-        end = found.end() - self._off
-        self._off += len(found[0]) - len(text)
-        self._moved.append((end - (len(found[0]) - len(text)), self._off))
+    def _moved_to(self, match: re.Match[str], text: str) -> str:
+        end = match.end() - self._off
+        self._off += len(match[0]) - len(text)
+        self._moved.append((end - (len(match[0]) - len(text)), self._off))
         return text
 
     def _full(self, name: str) -> str:
@@ -187,5 +190,5 @@ class _Writing:
         raise ExpressionError(f"the name {name[:80]!r}", expected, position=start + 1)
 
     def _is_operand(self, part: str) -> bool:
-        """Whether a part of a name that there is not would be something between operators."""
+        """Return whether a part of an unknown name would be a valid operand or operator by itself."""
         return part in {"/", "-"} or part.isdecimal() or part in _WORDS or self._full(part) in self._kinds

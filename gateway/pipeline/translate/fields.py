@@ -1,4 +1,4 @@
-"""Fields of one batch, evaluated: what is said once, and what each row says."""
+"""Evaluates the payload fields of a batch, both per batch and per row."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from gateway.pipeline.translate.payload import (
 
 Row: TypeAlias = tuple[int, int]  # (row of the batch, column of the layout)
 WriteTime: TypeAlias = Callable[[int], int | str | None]
-# What the slots of a template are filled with, in the order of `given`; the last four are seldom asked for.
+# Index of each source in the tuple that fills a template's slots. The last four are rarely used.
 _SLOTS: Final = {
     Source.QUALITY: 0,
     Source.TIME: 1,
@@ -34,15 +34,15 @@ _SLOTS: Final = {
     Source.RECEIVED: 5,
     Source.KIND: 6,
     Source.CAUSE: 7,
-    Source.UNIT: 8,  # of many tags; that of one is a constant
+    Source.UNIT: 8,  # for several tags; the unit of a single tag is a constant
 }
-_ORIGINS_MAX: Final = 1024  # combinations of reasons seen in practice are few
+_ORIGINS_MAX: Final = 1024  # few combinations of quality reasons occur in practice
 _SELDOM: Final = frozenset({Source.RECEIVED, Source.KIND, Source.CAUSE, Source.UNIT})
 Piece: TypeAlias = tuple[bytes, Callable[[tuple[Any, ...]], tuple[Any, ...]]]
 
 
 class Template:
-    """An object with slots for what changes from batch to batch; its one value stands between two pieces."""
+    """A pre-encoded object with slots for per-batch fields, split into the parts before and after the value."""
 
     __slots__ = ("_after", "_before", "_encode", "_is_seldom", "_write_time")
 
@@ -53,33 +53,33 @@ class Template:
         write_time: WriteTime,
         encoding: Encoding = JSON,
     ) -> None:
-        """`fields` have `value` exactly once."""
+        """`fields` must contain `value` exactly once."""
         fields = tuple(fields)
-        pieces: list[tuple[list[bytes], list[int]]] = [([_escaped(encoding.open(len(fields)))], [])]
+        segments: list[tuple[list[bytes], list[int]]] = [([_escaped(encoding.open(len(fields)))], [])]
         for number, (name, source) in enumerate(fields):
-            texts, places = pieces[-1]
+            texts, slots = segments[-1]
             text = (encoding.between if number else b"") + encoding.encode(name) + encoding.colon
             if source is Source.VALUE:
                 texts.append(_escaped(text))
-                pieces.append(([], []))
+                segments.append(([], []))
             elif source in constants:
                 texts.append(_escaped(text + encoding.encode(constants[source])))
             else:
                 texts.append(_escaped(text) + b"%b")
-                places.append(_SLOTS[source])
-        pieces[-1][0].append(_escaped(encoding.close))
-        before, after = ((b"".join(texts), picker(tuple(places))) for texts, places in pieces)
-        # Mostly the value comes first, and what stands before it never changes.
-        self._before: Final = before if pieces[0][1] else (before[0] % (), None)
+                slots.append(_SLOTS[source])
+        segments[-1][0].append(_escaped(encoding.close))
+        before, after = ((b"".join(texts), picker(tuple(slots))) for texts, slots in segments)
+        # Usually the value comes first, so the prefix is constant.
+        self._before: Final = before if segments[0][1] else (before[0] % (), None)
         self._after: Piece = after
         self._encode = encoding.encode
         self._write_time = write_time
         self._is_seldom = not _SELDOM.isdisjoint(source for _, source in fields)
 
     def ends(self, batch: Batch, *, quality: bytes = b"", units: bytes = b"") -> tuple[bytes, bytes]:
-        """What stands before and after the value, for rows that `is_plain` of.
+        """Return the bytes before and after the value, for a batch that satisfies `is_plain`.
 
-        `quality` and `units` are encoded already.
+        `quality` and `units` are already encoded.
         """
         time_ns = batch.source_time_ns
         time_quality = batch.time_quality
@@ -87,7 +87,7 @@ class Template:
         is_ours = time_ns is None
         if not isinstance(time_ns, int):
             time_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
-        given: tuple[bytes, ...] = (
+        slot_values: tuple[bytes, ...] = (
             quality,
             write(self._write_time(time_ns)),
             _origin_text(write, is_ours, time_quality) if time_quality.__class__ is int else b"",
@@ -96,14 +96,21 @@ class Template:
         )
         if self._is_seldom:
             received = write(self._write_time(batch.received_ns))
-            given = (*given, received, write(KIND_NAMES[batch.kind]), write(CAUSE_NAMES[batch.cause]), units)
+            slot_values = (
+                *slot_values,
+                received,
+                write(KIND_NAMES[batch.kind]),
+                write(CAUSE_NAMES[batch.cause]),
+                units,
+            )
         head, of_head = self._before
         tail, of_tail = self._after
-        return head if of_head is None else head % of_head(given), tail % of_tail(given)
+        return head if of_head is None else head % of_head(slot_values), tail % of_tail(slot_values)
 
 
 @functools.lru_cache(maxsize=_ORIGINS_MAX)
-def _origin_text(write: Callable[[str], bytes], is_ours: bool, time_quality: Quality) -> bytes:  # noqa: FBT001 - quicker
+# quicker
+def _origin_text(write: Callable[[str], bytes], is_ours: bool, time_quality: Quality) -> bytes:  # noqa: FBT001
     return write(gateway_origin(time_quality) if is_ours or time_quality & SPAN_START else DEVICE_TIME)
 
 
@@ -112,7 +119,7 @@ def _escaped(text: bytes) -> bytes:
 
 
 def is_plain(batch: Batch, *, tells_time_quality: bool) -> bool:
-    """Whether every row has the same time, and none has anything seldom to say."""
+    """Return whether all rows share one timestamp and need no optional fields."""
     quality = batch.time_quality
     return (
         (quality == 0 or (not tells_time_quality and type(quality) is int))
@@ -122,41 +129,41 @@ def is_plain(batch: Batch, *, tells_time_quality: bool) -> bool:
 
 
 def our_time_ns(batch: Batch) -> int:
-    """When it was received: by the clock of that moment, or told later."""
+    """Return the receive time of a batch, or the corrected time if it was dated later."""
     return batch.received_ns if batch.dated_ns is None else batch.dated_ns
 
 
-def picker(places: tuple[int, ...] | None) -> Callable[[tuple[Any, ...]], tuple[Any, ...]]:
-    """Takes the items at some places, always as a tuple; None takes all."""
-    if places is None:
+def picker(indices: tuple[int, ...] | None) -> Callable[[tuple[Any, ...]], tuple[Any, ...]]:
+    """Return a function that picks the items at the given indices, always as a tuple. None picks all."""
+    if indices is None:
         return tuple
-    if not places:
+    if not indices:
         return lambda _: ()
-    if len(places) == 1:
-        return itemgetter(slice(places[0], places[0] + 1))
-    return itemgetter(*places)
+    if len(indices) == 1:
+        return itemgetter(slice(indices[0], indices[0] + 1))
+    return itemgetter(*indices)
 
 
 def columns_of(batch: Batch) -> Iterable[int]:
-    """The column of the layout for each row."""
+    """Return the layout column of each row."""
     return range(len(batch.values)) if batch.columns is None else batch.columns
 
 
-def rows_of(batch: Batch, wanted: frozenset[int] | None) -> list[Row]:
-    """Rows that a plan publishes; `wanted` are its columns, None for all."""
-    if wanted is None:
+def rows_of(batch: Batch, selected: frozenset[int] | None) -> list[Row]:
+    """Return the rows of the batch that are in the selected columns. None selects all."""
+    if selected is None:
         return list(enumerate(columns_of(batch)))
-    return [(row, column) for row, column in enumerate(columns_of(batch)) if column in wanted]
+    return [(row, column) for row, column in enumerate(columns_of(batch)) if column in selected]
 
 
 def origin(time_ns: object, time_quality: Quality) -> str:
-    """Who read the clock; `time_ns` is None where the device did not."""
+    """Return which clock a timestamp came from. `time_ns` is None if the device supplied none."""
     is_ours = time_ns is None or time_quality & SPAN_START
     return gateway_origin(time_quality) if is_ours else DEVICE_TIME
 
 
 class Rows:
-    """Chosen rows of a batch, column by column, values and qualities as they may be shown."""
+    """Selected rows of a batch, stored by column, with values and qualities sanitised for output."""
 
     __slots__ = ("_once", "missing", "our_time_ns", "points", "qualities", "time_qualities", "times_ns",
                  "values", "write_time")  # fmt: skip
@@ -171,11 +178,11 @@ class Rows:
         constants: Mapping[Source, str],
     ) -> None:
         values, quality = batch.values, batch.quality
-        told = [
+        sanitised = [
             honest(values[row], quality[row] if isinstance(quality, tuple) else quality) for row, _ in rows
         ]
-        self.values: Final[list[Value]] = [value for value, _ in told]
-        self.qualities: Final[list[Quality]] = [quality for _, quality in told]
+        self.values: Final[list[Value]] = [value for value, _ in sanitised]
+        self.qualities: Final[list[Quality]] = [quality for _, quality in sanitised]
         self.points: Final[list[Point]] = [layout.points[column] for _, column in rows]
         self.times_ns: Final[list[int | None]] = _chosen(batch.source_time_ns, rows)
         self.time_qualities: Final[list[Quality]] = _chosen(batch.time_quality, rows)
@@ -193,11 +200,11 @@ class Rows:
         }
 
     def once(self, source: Source) -> Value:
-        """What is the same for the whole batch."""
+        """Return the value of a field that is the same for the whole batch."""
         return self._once[source]
 
     def column(self, source: Source) -> list[Any]:
-        """What each row says."""
+        """Return the value of a field for each row."""
         if source is Source.VALUE:
             return self.values
         if source is Source.QUALITY:

@@ -1,8 +1,8 @@
-"""What Home Assistant is told of a point, so that it shows it without being configured.
+"""Home Assistant discovery messages, which make points appear there without configuration.
 
-Names and topics are those of its documentation of MQTT: "MQTT Discovery" with a payload for each component,
-and the pages of sensor, binary_sensor, number, switch and select. A state that renders as `None` is unknown,
-except that a sensor of texts shows the word: what is bad is unavailable there.
+Names and topics follow its MQTT documentation: "MQTT Discovery" with one payload per component, and the pages
+for sensor, binary_sensor, number, switch and select. A state that renders as `None` is unknown. A text sensor
+would display that word, so it is marked unavailable when its value is bad.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from gateway.core.point import Point, ValueType
 from gateway.pipeline.translate.payload import Format, encode
 
 UNKNOWN: Final = "None"
-NUMBER_MAX: Final = 1_000_000_000  # of a number without a limit of its own: it must have one
+NUMBER_MAX: Final = 1_000_000_000  # default limit, because a number entity must have one
 STEP_MIN: Final = 0.001  # "Smallest value"
-# Device classes of sensors and their units, as 2025.4 knows them: a class that a version does not know costs
-# the whole entity, and since 2025.7 so does a unit.
+# Sensor device classes and their units as of 2025.4. Home Assistant drops the whole entity if it does not
+# know the class or, since 2025.7, the unit.
 _CLASSES: Final[dict[str, tuple[str, ...]]] = {
     "temperature": ("°C", "°F", "K"),
     "voltage": ("V", "mV", "kV"),
@@ -42,66 +42,68 @@ _CLASSES: Final[dict[str, tuple[str, ...]]] = {
     "irradiance": ("W/m²",),
 }
 _CLASS_OF: Final = {unit: name for name, units in _CLASSES.items() for unit in units}
-# Classes of counters, for which Home Assistant takes no state class `measurement`. They begin anew at 0 each
-# night or with a new meter, which only `total_increasing` takes for a beginning.
+# Counter classes, for which Home Assistant rejects the state class `measurement`. They restart at 0 each
+# night or with a new meter, which only `total_increasing` treats as a reset.
 _COUNTERS: Final = frozenset({"energy", "gas", "reactive_energy", "volume", "water"})
 
 
 class DiscoverySettings(msgspec.Struct, frozen=True, kw_only=True):
-    """Where Home Assistant listens, and who we are."""
+    """The discovery topic prefix and the identity of this gateway."""
 
-    prefix: str  # of discovery topics
+    prefix: str  # first level of the discovery topics
     gateway: str
     status_topic: str  # retained, an object whose `state` is online or offline
 
     @property
     def node(self) -> str:
-        """Our level in discovery topics."""
+        """The node ID of this gateway in discovery topics."""
         return identifier(self.gateway)
 
 
 class Entity(msgspec.Struct, frozen=True, kw_only=True):
-    """One point and the topics where it is."""
+    """A point and its MQTT topics, as a Home Assistant entity."""
 
     point: Point
-    attributes: Mapping[str, str]  # of its layout
+    attributes: Mapping[str, str]  # attributes of the point's layout
     state_topic: str
     form: Format  # JSON or RAW
     value_field: str = "v"
-    quality_field: str = ""  # "": none
-    command_topic: str = ""  # "": it cannot be written
-    low: float | None = None  # of what may be written
+    quality_field: str = ""  # empty if the payload has no quality
+    command_topic: str = ""  # empty if the point is read-only
+    low: float | None = None  # lowest value that may be written
     high: float | None = None
-    state_class: str | None = None  # None: as the unit says
-    device_class: str | None = None  # None: as the unit says
+    state_class: str | None = None  # None: derived from the unit
+    device_class: str | None = None  # None: derived from the unit
 
 
 def identifier(text: str) -> str:
-    """A name of letters, digits, `_` and `-` alone, as topics and ids of discovery need it, each another."""
+    """Return a distinct identifier of letters, digits, `_` and `-`, as discovery topics and IDs require."""
     return f"{re.sub(r'[^a-zA-Z0-9_-]', '_', text)}_{zlib.crc32(text.encode()):08x}"
 
 
-def discovery(home: DiscoverySettings, entity: Entity) -> tuple[str, bytes] | None:
-    """The retained message that makes Home Assistant show a point; None where it has nothing for its type."""
+def discovery(settings: DiscoverySettings, entity: Entity) -> tuple[str, bytes] | None:
+    """Return the topic and payload of a point's retained discovery message, or None if its type is
+    unsupported.
+    """
     if entity.point.type in {ValueType.BYTES, ValueType.STRUCTURE}:
         return None
-    component, own = _component(entity)
+    component, options = _component(entity)
     point = entity.point
     name = identifier(point.name)
     device: dict[str, Any] = {
-        "identifiers": [f"{home.node}_{identifier(point.device)}"],
+        "identifiers": [f"{settings.node}_{identifier(point.device)}"],
         "name": point.device,
     }
     if "template" in entity.attributes:
         device["model"] = entity.attributes["template"]
     if "area" in entity.attributes:
         device["suggested_area"] = entity.attributes["area"]
-    said: dict[str, Any] = {
+    payload: dict[str, Any] = {
         "name": point.description or point.tag,
-        "unique_id": f"{home.node}_{name}",
+        "unique_id": f"{settings.node}_{name}",
         "state_topic": entity.state_topic,
-        **own,
-        "availability": [{"topic": home.status_topic, "value_template": "{{ value_json.state }}"}],
+        **options,
+        "availability": [{"topic": settings.status_topic, "value_template": "{{ value_json.state }}"}],
         "device": device,
         "origin": {"name": "Edge Gateway"},
         "qos": 1,
@@ -109,42 +111,42 @@ def discovery(home: DiscoverySettings, entity: Entity) -> tuple[str, bytes] | No
     if component == "sensor" and (point.labels or point.type is ValueType.STRING):
         is_there = f"{_read(entity)} is not none" if entity.form is Format.JSON else "value"
         template = f"{{{{ 'online' if {is_there} else 'offline' }}}}"
-        said["availability"].append({"topic": entity.state_topic, "value_template": template})
-        said["availability_mode"] = "all"
+        payload["availability"].append({"topic": entity.state_topic, "value_template": template})
+        payload["availability_mode"] = "all"
     if entity.quality_field and entity.form is Format.JSON:
-        said["json_attributes_topic"] = entity.state_topic
-        said["json_attributes_template"] = (
+        payload["json_attributes_topic"] = entity.state_topic
+        payload["json_attributes_template"] = (
             f"{{{{ {{'quality': value_json[{_literal(entity.quality_field)}]}} | tojson }}}}"
         )
-    return f"{home.prefix}/{component}/{home.node}/{name}/config", encode(said)
+    return f"{settings.prefix}/{component}/{settings.node}/{name}/config", encode(payload)
 
 
 def _component(entity: Entity) -> tuple[str, dict[str, Any]]:
-    """Which one suits a point, and what it has of its own."""
+    """Return the Home Assistant component for a point and its component-specific options."""
     point, is_written = entity.point, bool(entity.command_topic)
     if point.type is ValueType.BOOL:
         return _of_bool(entity, is_written=is_written)
     if point.labels:
         return _of_labels(entity, is_written=is_written)
-    own: dict[str, Any] = {"value_template": f"{{{{ {_value(entity)} }}}}"}
+    options: dict[str, Any] = {"value_template": f"{{{{ {_value(entity)} }}}}"}
     if point.type is ValueType.STRING:
-        return "sensor", own
+        return "sensor", options
     if point.unit:
-        own["unit_of_measurement"] = point.unit
+        options["unit_of_measurement"] = point.unit
     if is_written:
-        own["command_topic"] = entity.command_topic
-        own["min"] = -NUMBER_MAX if entity.low is None else entity.low
-        own["max"] = NUMBER_MAX if entity.high is None else entity.high
-        own["step"] = 1 if point.type is ValueType.INT else STEP_MIN
-        own["mode"] = "box"
+        options["command_topic"] = entity.command_topic
+        options["min"] = -NUMBER_MAX if entity.low is None else entity.low
+        options["max"] = NUMBER_MAX if entity.high is None else entity.high
+        options["step"] = 1 if point.type is ValueType.INT else STEP_MIN
+        options["mode"] = "box"
         if entity.device_class is not None:
-            own["device_class"] = entity.device_class
-        return "number", own
+            options["device_class"] = entity.device_class
+        return "number", options
     device_class = entity.device_class or _CLASS_OF.get(point.unit)
     if device_class is not None:
-        own["device_class"] = device_class
-    own["state_class"] = entity.state_class or _state_class(point, device_class)
-    return "sensor", own
+        options["device_class"] = device_class
+    options["state_class"] = entity.state_class or _state_class(point, device_class)
+    return "sensor", options
 
 
 def _state_class(point: Point, device_class: str | None) -> str:
@@ -154,36 +156,39 @@ def _state_class(point: Point, device_class: str | None) -> str:
 
 
 def _of_bool(entity: Entity, *, is_written: bool) -> tuple[str, dict[str, Any]]:
-    """JSON's true is rendered as Python's `True`."""
+    """Return the component and options for a boolean point. Jinja renders JSON's true as `True`."""
     on, off = ("True", "False") if entity.form is Format.JSON else ("true", "false")
-    own: dict[str, Any] = {"value_template": f"{{{{ {_value(entity)} }}}}"}
+    options: dict[str, Any] = {"value_template": f"{{{{ {_value(entity)} }}}}"}
     if entity.device_class is not None:
-        own["device_class"] = entity.device_class
+        options["device_class"] = entity.device_class
     if not is_written:
-        return "binary_sensor", own | {"payload_on": on, "payload_off": off}
+        return "binary_sensor", options | {"payload_on": on, "payload_off": off}
     commands = {"command_topic": entity.command_topic, "payload_on": "true", "payload_off": "false"}
-    return "switch", own | commands | {"state_on": on, "state_off": off}
+    return "switch", options | commands | {"state_on": on, "state_off": off}
 
 
 def _of_labels(entity: Entity, *, is_written: bool) -> tuple[str, dict[str, Any]]:
-    """Texts instead of numbers; a number without a text is shown as it is."""
+    """Return the component and options for an enumerated point. A number without a label is displayed as is."""
     raw = entity.form is Format.RAW
     texts = ", ".join(
-        f"{_literal(str(one)) if raw else one}: {_literal(text)}" for one, text in entity.point.labels
+        f"{_literal(str(number)) if raw else number}: {_literal(text)}"
+        for number, text in entity.point.labels
     )
-    own: dict[str, Any] = {"value_template": f"{{{{ {{{texts}}}.get({_read(entity)}, {_value(entity)}) }}}}"}
+    options: dict[str, Any] = {
+        "value_template": f"{{{{ {{{texts}}}.get({_read(entity)}, {_value(entity)}) }}}}"
+    }
     if not is_written:
-        return "sensor", own
-    numbers = {text: one for one, text in reversed(entity.point.labels)}
-    back = ", ".join(f"{_literal(text)}: {one}" for text, one in numbers.items())
-    own["command_topic"] = entity.command_topic
-    own["command_template"] = f"{{{{ {{{back}}}[value] }}}}"
-    own["options"] = list(dict.fromkeys(text for _, text in entity.point.labels))
-    return "select", own
+        return "sensor", options
+    numbers = {text: number for number, text in reversed(entity.point.labels)}
+    back = ", ".join(f"{_literal(text)}: {number}" for text, number in numbers.items())
+    options["command_topic"] = entity.command_topic
+    options["command_template"] = f"{{{{ {{{back}}}[value] }}}}"
+    options["options"] = list(dict.fromkeys(text for _, text in entity.point.labels))
+    return "select", options
 
 
 def _value(entity: Entity) -> str:
-    """As an expression; what is bad is null in JSON and nothing as text, and unknown there."""
+    """Return the Jinja expression for the value. A bad value (JSON null or empty text) renders as unknown."""
     return _read(entity) if entity.form is Format.JSON else f"value or {_literal(UNKNOWN)}"
 
 
@@ -192,5 +197,5 @@ def _read(entity: Entity) -> str:
 
 
 def _literal(text: str) -> str:
-    """A text in an expression of a template: what JSON escapes, Jinja reads as the same."""
+    """Return a string as a Jinja literal. Jinja understands JSON's escapes."""
     return json.dumps(text, ensure_ascii=False)

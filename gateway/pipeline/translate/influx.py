@@ -1,4 +1,4 @@
-"""The words of InfluxData's line protocol, as "Line protocol" of the InfluxDB v2 documentation has them."""
+"""Names and values in InfluxData's line protocol, following "Line protocol" in the InfluxDB v2 documentation."""
 
 from __future__ import annotations
 
@@ -11,35 +11,35 @@ from gateway.pipeline.translate.payload import encode
 
 INTEGER_MIN: Final = -(2**63)
 INTEGER_MAX: Final = 2**63 - 1
-RESERVED: Final = "time"  # "Naming restrictions", and an underscore in front
+RESERVED: Final = "time"  # see "Naming restrictions"; a leading underscore is reserved too
 NAME_EXPECTED: Final = "a name other than time, without _ or # in front, line breaks, or \\ at its end"
 
 
 def measurement(name: str) -> bytes:
-    """ "Special characters": comma and space."""
+    """Escape commas and spaces in a measurement name (see "Special characters" in the documentation)."""
     return _escape(name, ", ")
 
 
 def key(name: str) -> bytes:
-    """Keys and values of tags, and keys of fields: comma, equals sign and space."""
+    """Escape commas, equals signs and spaces in a tag key, tag value or field key."""
     return _escape(name, ",= ")
 
 
 def is_name(name: str) -> bool:
-    """Whether it can stand as a measurement or key and is read as the same again."""
+    """Return whether the name is valid as a measurement or key and is read back unchanged."""
     is_free = name != RESERVED and not name.startswith(("_", "#"))
     return bool(name) and is_free and "\n" not in name and not name.endswith("\\")
 
 
 def is_tag_value(text: str) -> bool:
-    """Whether it can stand as the value of a tag; an empty one is left out instead."""
+    """Return whether the text is valid as a tag value. Empty values are omitted instead."""
     return "\n" not in text and not text.endswith("\\")
 
 
 def field_value(value: Value, *, is_float: bool = False) -> bytes:
-    """A finite value: integers with `i` unless the field is one of floats, texts in quotes, bytes as base64.
+    """Encode a finite field value: integers with `i` unless `is_float`, strings quoted, bytes as base64.
 
-    A line break, which line protocol does not have, is written as a backslash and an n.
+    Line protocol has no line breaks, so each is written as a backslash and an n.
     """
     if isinstance(value, bytes):
         value = base64.b64encode(value).decode()
@@ -54,7 +54,7 @@ def field_value(value: Value, *, is_float: bool = False) -> bytes:
 
 
 def representable(value: Value, quality: Quality) -> tuple[Value, Quality]:
-    """Integers have 64 bits and a sign: what is beyond is left out, and bad/overflow."""
+    """Return the value and quality, or None with bad/overflow for an integer outside the signed 64-bit range."""
     if isinstance(value, int) and not INTEGER_MIN <= value <= INTEGER_MAX:
         return None, worst(quality, BAD | OVERFLOW)
     return value, quality

@@ -1,6 +1,6 @@
-"""JSON documents for the engine that translates them: payloads of messages, and whatever is built on JSON.
+"""JSON support for the document translator: message payloads and any format based on JSON.
 
-Places are `code.coding[0].system`; lists count from 0, as in JavaScript.
+Paths have the form `code.coding[0].system`. List indices start at 0, as in JavaScript.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from gateway.core.large_json import count_values, decode_in_slices
 from gateway.pipeline.translate.json_nodes import Find, Node, compile_nodes, value_of
 from gateway.pipeline.translate.json_values import populated_values
 
-INDEX_MAX: Final = 999  # of a list that is written
+INDEX_MAX: Final = 999  # highest list index in an output document
 # Limit (Documents): Objects and lists in a JSON document that a map or `where` reads.
 # Beyond: It is treated like a document that is too large.
 CONTAINERS_MAX: Final = 1_000_000
@@ -38,7 +38,7 @@ Steps: TypeAlias = tuple[str | int, ...]
 
 
 class Part(NamedTuple):
-    """A document, and the item of its list at `each` that counts here."""
+    """A document and the current item of its list at `each`."""
 
     root: Any
     each: Steps = ()
@@ -49,7 +49,7 @@ class JsonDocuments:
     """Implements `DocumentKind`."""
 
     def parts(self, data: bytes, each: str) -> Sequence[Part]:
-        """For each item of the list at `each`, in whose paths it stands without a number."""
+        """Return one part per item of the list at `each`. Paths refer to that item without an index."""
         _check_containers(data)
         try:
             root = decode_in_slices(data, _decode)
@@ -60,15 +60,18 @@ class JsonDocuments:
         if not each:
             return [Part(root)]
         steps = parse_steps(each)
-        found = _follow(root, steps)
-        if found is ABSENT:
+        items = _follow(root, steps)
+        if items is ABSENT:
             return []
-        if not isinstance(found, list):
+        if not isinstance(items, list):
             raise ValueError(f"{each}: expected a list")
-        return [Part(root, steps, item) for item in found]
+        return [Part(root, steps, item) for item in items]
 
     def split(self, data: bytes) -> Sequence[bytes]:
-        """An object on each line, as bulk exports have them."""
+        """Split data that has one JSON object per line, as bulk exports do.
+
+        Other data is returned as one document.
+        """
         lines = [line for line in data.splitlines() if line.strip()]
         return lines if len(lines) > 1 and all(map(_is_object, lines)) else [data]
 
@@ -81,43 +84,46 @@ class JsonDocuments:
                 yield line
 
     def look(self, data: bytes) -> Part:
-        """The whole object."""
+        """Parse the whole document as one part."""
         return self.parts(data, "")[0]
 
     def title(self, part: Part) -> str:  # noqa: ARG002 - as `DocumentKind.title`
-        """Nobody knows which of its texts may be seen."""
+        """Return an empty title, because any text in a generic JSON document may be confidential."""
         return ""
 
     def select(self, path: str) -> Select:
-        """A text, a number or a truth value; None for null."""
+        """Return a function that reads the string, number or boolean at `path`, or None for null."""
         steps = parse_steps(path)
 
         def find(part: Part) -> Leaf | Absent:
             each = part.each
             if each and steps[: len(each)] == each:
-                found = _follow(part.item, steps[len(each) :])
+                value = _follow(part.item, steps[len(each) :])
             else:
-                found = _follow(part.root, steps)
-            if isinstance(found, dict | list):
+                value = _follow(part.root, steps)
+            if isinstance(value, dict | list):
                 raise ValueError(f"{path}: expected a value, not an object or a list")
-            return found  # type: ignore[no-any-return]  # what JSON has besides objects and lists is a Leaf
+            # any JSON value other than an object or list is a Leaf
+            return value  # type: ignore[no-any-return]
 
         return find
 
     def write(self, paths: Sequence[str]) -> Callable[[Sequence[Leaf | Absent]], bytes]:
-        """An object with what is not absent, its keys in the order of the paths."""
-        places = [parse_steps(path) for path in paths]
-        _check_places(places)
+        """Return a function that encodes an object from the values that are not absent, in the order of
+        `paths`.
+        """
+        parsed_paths = [parse_steps(path) for path in paths]
+        _check_places(parsed_paths)
 
         def make(values: Sequence[Leaf | Absent]) -> bytes:
             root: dict[str | int, Any] = {}
-            for steps, value in zip(places, values, strict=True):
+            for steps, value in zip(parsed_paths, values, strict=True):
                 if value is ABSENT:
                     continue
-                here = root
+                parent = root
                 for step in steps[:-1]:
-                    here = here.setdefault(step, {})
-                here[steps[-1]] = value
+                    parent = parent.setdefault(step, {})
+                parent[steps[-1]] = value
             return _encode(_listed(root))
 
         return make
@@ -145,16 +151,19 @@ class JsonDocuments:
         return _encode
 
     def time_from(self, text: str) -> str:
-        """Times are ISO 8601 already."""
+        """Return the time unchanged, since it is already ISO 8601."""
         return text
 
     def time_to(self, text: str) -> str:
-        """As it is."""
+        """Return the ISO 8601 time unchanged."""
         return text
 
 
 def _has_too_many_containers(data: bytes) -> bool:
-    """Each costs about 100 bytes, and time in every garbage collection, which cannot be sliced."""
+    """Return whether the data exceeds `CONTAINERS_MAX`.
+
+    Each container costs about 100 bytes, and time in every garbage collection, which cannot be interrupted.
+    """
     return len(data) > 2 * CONTAINERS_MAX and sum(count_values(data, b"[{")) > CONTAINERS_MAX
 
 
@@ -163,18 +172,18 @@ def _check_containers(data: bytes) -> None:
         raise DocumentTooLarge(f"found more than {CONTAINERS_MAX} objects and lists, expected at most that")
 
 
-def _check_places(places: Sequence[Steps]) -> None:
-    """Each is a value once, and what lies between is an object or a list."""
+def _check_places(parsed_paths: Sequence[Steps]) -> None:
+    """Raise ValueError if a path occurs twice or is used as more than one of value, object and list."""
     inner: dict[Steps, type] = {}
-    for steps in places:
+    for steps in parsed_paths:
         for count in range(len(steps)):
             kind = type(steps[count])
             if inner.setdefault(steps[:count], kind) is not kind:
                 raise ValueError(
                     f"found {_text(steps[:count])} as a list and as an object, expected one of them"
                 )
-    for steps in places:
-        if steps in inner or places.count(steps) > 1:
+    for steps in parsed_paths:
+        if steps in inner or parsed_paths.count(steps) > 1:
             raise ValueError(
                 f"found {_text(steps)} twice, or as a value and as an object, expected one of them"
             )
@@ -186,14 +195,14 @@ def _text(steps: Steps) -> str:
 
 
 def parse_steps(path: str) -> Steps:
-    """`coding[0].code` as ("coding", 0, "code"). Raises ValueError, for people."""
+    """Parse `coding[0].code` to ("coding", 0, "code"). Raises ValueError with a user-facing message."""
     steps: list[str | int] = []
-    for piece in path.split("."):
-        found = _STEP.fullmatch(piece)
-        if found is None:
+    for segment in path.split("."):
+        match = _STEP.fullmatch(segment)
+        if match is None:
             raise ValueError(f"found {path!r}, expected a place such as code.coding[0].system")
-        steps.append(found[1])
-        steps += [int(number) for number in re.findall(r"\d+", found[2])]
+        steps.append(match[1])
+        steps += [int(number) for number in re.findall(r"\d+", match[2])]
     return tuple(steps)
 
 
@@ -222,19 +231,19 @@ def _is_object(data: bytes) -> bool:
         return False
 
 
-def _follow(found: Any, steps: Steps) -> Any:
+def _follow(node: Any, steps: Steps) -> Any:
     for step in steps:
         if isinstance(step, str):
-            if not isinstance(found, dict) or step not in found:
+            if not isinstance(node, dict) or step not in node:
                 return ABSENT
-        elif not isinstance(found, list) or step >= len(found):
+        elif not isinstance(node, list) or step >= len(node):
             return ABSENT
-        found = found[step]
-    return found
+        node = node[step]
+    return node
 
 
 def _listed(tree: Any) -> Any:
-    """Objects whose keys are numbers are lists; what was absent leaves no hole."""
+    """Convert dicts with integer keys to lists, recursively. Absent items leave no gaps."""
     if not isinstance(tree, dict):
         return tree
     if tree and all(isinstance(key, int) for key in tree):

@@ -1,4 +1,4 @@
-"""Pieces of JSON documents for `translate/body.py`: `entry[*].resource`, `.code.coding[0].system`."""
+"""Selects nodes of JSON documents for `translate/body.py`: `entry[*].resource`, `.code.coding[0].system`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ EACH: Final = "*"
 
 
 class Node(NamedTuple):
-    """A piece of a document."""
+    """A node of a document, with the document's root."""
 
     root: Any
     item: Any
@@ -24,36 +24,39 @@ Find: TypeAlias = Callable[[Node], Sequence[Node]]
 
 
 def compile_nodes(path: str) -> Find:
-    """As `NodeKind.nodes`. A dot alone is the node itself. Raises ValueError, for people."""
+    """Compile a path for `NodeKind.nodes`.
+
+    A single dot is the node itself. Raises ValueError if it is invalid.
+    """
     is_relative = path.startswith(".")
     text = path.removeprefix(".")
     steps: list[str | int] = []
-    for piece in text.split(".") if text or not is_relative else ():
-        found = _STEP.fullmatch(piece)
-        if found is None:
+    for segment in text.split(".") if text or not is_relative else ():
+        match = _STEP.fullmatch(segment)
+        if match is None:
             raise ValueError(f"found {path!r}, expected a place such as code.coding[0].system or name[*]")
-        steps.append(found[1])
-        steps += [one if one == EACH else int(one) for one in _INDEX.findall(found[2])]
+        steps.append(match[1])
+        steps += [index if index == EACH else int(index) for index in _INDEX.findall(match[2])]
 
     def find(node: Node) -> Sequence[Node]:
         items = [node.item if is_relative else node.root]
         for step in steps:
             items = _taken(items, step)
-        return [Node(node.root, one) for one in items]
+        return [Node(node.root, item) for item in items]
 
     return find
 
 
 def _taken(items: list[Any], step: str | int) -> list[Any]:
     if step == EACH:
-        return [one for item in items if isinstance(item, list) for one in item]
+        return [element for item in items if isinstance(item, list) for element in item]
     if isinstance(step, int):
         return [item[step] for item in items if isinstance(item, list) and step < len(item)]
     return [item[step] for item in items if isinstance(item, dict) and step in item]
 
 
 def value_of(node: Node) -> Leaf | Absent:
-    """As `NodeKind.value`: nothing for null. Raises ValueError for an object or a list."""
+    """Return the value of a node, or ABSENT for null. Raises ValueError for an object or a list."""
     if isinstance(node.item, dict | list):
         raise ValueError("expected a value, not an object or a list")
     return ABSENT if node.item is None else node.item

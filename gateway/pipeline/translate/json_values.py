@@ -27,15 +27,15 @@ def populated_values(
         if isinstance(item, dict):
             if isinstance(item.get(type_key), str):
                 steps = (Step(item[type_key], next(numbers)),)
-            for key, one in item.items():
+            for key, child in item.items():
                 if key != type_key:
-                    yield from walk(one, (*keys, key), (*steps, Step(key)))
+                    yield from walk(child, (*keys, key), (*steps, Step(key)))
         elif isinstance(item, list):
-            for index, one in enumerate(item):
-                yield from walk(one, (*keys, index), (*steps[:-1], Step(steps[-1].name, index)))
+            for index, child in enumerate(item):
+                yield from walk(child, (*keys, index), (*steps[:-1], Step(steps[-1].name, index)))
         elif (text := plain_text(item)).strip():
-            place = "".join(f"[{key}]" if isinstance(key, int) else f".{key}" for key in keys)[1:]
-            yield PopulatedValue(place, steps, text, partial(replaced, keys))
+            path = "".join(f"[{key}]" if isinstance(key, int) else f".{key}" for key in keys)[1:]
+            yield PopulatedValue(path, steps, text, partial(replaced, keys))
 
     def replaced(keys: Keys, text: str) -> bytes:
         return encode(_with_text(root, keys, text))

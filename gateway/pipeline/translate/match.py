@@ -1,4 +1,4 @@
-"""Which points a rule is about: globs over `device/tag`, and over their attributes."""
+"""Selects the points to which a rule applies, by globs over `device/tag` and over attributes."""
 
 from __future__ import annotations
 
@@ -11,22 +11,23 @@ from gateway.core.pattern import ANY, EXCLUDE, Where, glob
 from gateway.core.point import Layout, Point
 from gateway.pipeline.translate.faults import RuleError
 
-Parts: TypeAlias = tuple[re.Pattern[str], re.Pattern[str]]  # of device and tag: a name may have any character
+# separate patterns for device and tag, because a name may contain any character
+Parts: TypeAlias = tuple[re.Pattern[str], re.Pattern[str]]
 Attributes: TypeAlias = tuple[tuple[str, tuple[str, ...]], ...]
 """(attribute, patterns), as `Where` takes them."""
 
 
 class Match:
-    """A compiled list of patterns: a name matches where any pattern does and no "!pattern" does.
+    """A compiled list of patterns. A name matches if any pattern does and no "!pattern" does.
 
-    `*` stands for any run of characters within one part; the order of the patterns does not matter. `where`
-    narrows it by attributes.
+    `*` matches any run of characters within one part. The order of the patterns does not matter. `where`
+    filters further by attributes.
     """
 
     __slots__ = ("_exclude", "_include", "patterns", "where")
 
     def __init__(self, patterns: Iterable[str], where: Attributes = ()) -> None:
-        """Raises `RuleError` for what `check_match` finds."""
+        """Raises `RuleError` if `check_match` reports problems."""
         self.patterns: Final = tuple(patterns)
         if problems := check_match(self.patterns):
             raise RuleError(problems)
@@ -35,35 +36,37 @@ class Match:
         self.where: Final = Where(where)
 
     def of_device(self, device: str) -> Callable[[str], object]:
-        """`covers` for the tags of one device: for many of them."""
+        """Return a predicate for the tags of one device, which is faster than calling `covers` for each."""
         include, exclude = _any_of(self._include, device), _any_of(self._exclude, device)
         return lambda tag: include(tag) and not exclude(tag)
 
     def takes_all_of(self, device: str) -> bool:
-        """Whether every tag of a device is meant, whatever its name and attributes."""
-        if self.where or any(one.fullmatch(device) for one, _ in self._exclude):
+        """Return whether every tag of a device matches, regardless of its name and attributes."""
+        if self.where or any(device_pattern.fullmatch(device) for device_pattern, _ in self._exclude):
             return False
-        return any(tag.pattern == ANY and one.fullmatch(device) for one, tag in self._include)
+        return any(
+            tag.pattern == ANY and device_pattern.fullmatch(device) for device_pattern, tag in self._include
+        )
 
     def covers(self, device: str, tag: str) -> bool:
-        """Whether `device/tag` is meant, whatever its attributes."""
+        """Return whether `device/tag` matches, ignoring attributes."""
         if not _is_any(self._include, device, tag):
             return False
         return not _is_any(self._exclude, device, tag)
 
 
 def _any_of(patterns: tuple[Parts, ...], device: str) -> Callable[[str], object]:
-    """Whether one of the patterns means a tag of the device."""
-    tags = [tag for one, tag in patterns if one.fullmatch(device)]
+    """Return a predicate that tests whether any of the patterns matches a tag of the device."""
+    tags = [tag for device_pattern, tag in patterns if device_pattern.fullmatch(device)]
     if not tags:
         return lambda _tag: False
     if len(tags) == 1:
         return tags[0].fullmatch
-    return lambda tag: any(one.fullmatch(tag) for one in tags)
+    return lambda tag: any(pattern.fullmatch(tag) for pattern in tags)
 
 
 def check_match(patterns: Iterable[str]) -> list[Problem]:
-    """Every fault in a list of patterns, each at ("match", position)."""
+    """Return every problem in a list of patterns, each with the path ("match", position)."""
     problems: list[Problem] = []
     includes = 0
     for position, pattern in enumerate(patterns):
@@ -86,11 +89,12 @@ def check_match(patterns: Iterable[str]) -> list[Problem]:
 
 
 def select(layout: Layout, match: Match) -> tuple[int, ...] | None:
-    """Columns of the layout that a match covers: None for all of them, () for none."""
+    """Return the matching columns of the layout: None for all, () for none."""
     if layout.is_inner:
         return ()
     device = layout.device
-    if match.takes_all_of(device) and all([point.device == device for point in layout.points]):  # noqa: C419 - a list is quicker
+    # a list is faster
+    if match.takes_all_of(device) and all([point.device == device for point in layout.points]):  # noqa: C419
         return None if layout.points else ()
     covers = match.of_device(device)
     columns = tuple(
@@ -103,7 +107,7 @@ def select(layout: Layout, match: Match) -> tuple[int, ...] | None:
 
 
 def attributes_of(layout: Layout, point: Point) -> dict[str, str]:
-    """What is said of a point besides its names: by the site, its link, its device and the tag itself."""
+    """Return the attributes of a point, merged from its site, link, device and tag."""
     return {**layout.attributes, "scan": layout.scan, **dict(point.attributes)}
 
 
@@ -113,4 +117,7 @@ def _parts(pattern: str) -> Parts:
 
 
 def _is_any(patterns: tuple[Parts, ...], device: str, tag: str) -> bool:
-    return any(one.fullmatch(device) and other.fullmatch(tag) for one, other in patterns)
+    return any(
+        device_pattern.fullmatch(device) and tag_pattern.fullmatch(tag)
+        for device_pattern, tag_pattern in patterns
+    )

@@ -1,4 +1,4 @@
-"""Tags as paths: `motor.speed` and `motor.temp` as one object in another."""
+"""Nests payloads by tag name: `motor.speed` and `motor.temp` become members of the object `motor`."""
 
 from __future__ import annotations
 
@@ -8,26 +8,26 @@ from typing import Any, Final
 from gateway.core.errors import Problem
 from gateway.pipeline.translate.encoding import Encoding
 
-SEPARATOR: Final = "."  # the one character of names that divides them
+SEPARATOR: Final = "."  # separates the levels in a tag name
 DEPTH_MAX: Final = 16
 
 
 def nested(by_tag: Mapping[str, object]) -> dict[str, Any]:
-    """The same values, each at its path; the tags have no fault that `check_paths` finds."""
+    """Return the values as nested dicts. The tags must have passed `check_paths`."""
     tree: dict[str, Any] = {}
     for tag, value in by_tag.items():
         *path, last = tag.split(SEPARATOR)
-        here = tree
+        parent = tree
         for part in path:
-            here = here.setdefault(part, {})
-        here[last] = value
+            parent = parent.setdefault(part, {})
+        parent[last] = value
     return tree
 
 
 def nested_text(tags: Collection[str], encoding: Encoding) -> bytes:
-    """The object of all these tags with a `%b` for each value, in their order.
+    """Return the encoded nested object with a `%b` placeholder for each tag's value, in tag order.
 
-    Empty where that order cannot be kept: another tag stands between two of one branch.
+    Return empty bytes if nesting would change the order, because the tags of a branch are not adjacent.
     """
     slots = nested({tag: number for number, tag in enumerate(tags)})
     order: list[int] = []
@@ -36,15 +36,17 @@ def nested_text(tags: Collection[str], encoding: Encoding) -> bytes:
 
 
 def check_paths(tags: Collection[str]) -> list[Problem]:
-    """Every tag that is a branch for another one or has an empty part or too many."""
+    """Return a problem for each tag that is nested below another tag, has an empty part or has too many
+    parts.
+    """
     problems: list[Problem] = []
-    known = set(tags)
+    all_tags = set(tags)
     for tag in tags:
         parts = tag.split(SEPARATOR)
-        branches = {SEPARATOR.join(parts[:count]) for count in range(1, len(parts))} & known
+        branches = {SEPARATOR.join(parts[:count]) for count in range(1, len(parts))} & all_tags
         if branches:
-            found = f"the tags {min(branches)!r} and {tag!r}, which are a value and what it consists of"
-            problems.append(Problem(("nest",), found, "other names, or no nest"))
+            conflict = f"the tags {min(branches)!r} and {tag!r}, which are a value and what it consists of"
+            problems.append(Problem(("nest",), conflict, "other names, or no nest"))
         elif "" in parts or len(parts) > DEPTH_MAX:
             expected = f"1 to {DEPTH_MAX} parts with {SEPARATOR!r} between them, or no nest"
             problems.append(Problem(("nest",), f"the tag {tag!r}", expected))

@@ -1,4 +1,4 @@
-"""Values of a batch as JSON texts, all at once: numbers and truth values read the same in most formats."""
+"""Encodes the values of a batch as JSON in one call. Numbers and booleans look the same in most text formats."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _CLASSES: Final = {ValueType.BOOL: bool, ValueType.INT: int, ValueType.FLOAT: fl
 
 
 class NumberTexts:
-    """For some columns of a layout."""
+    """A bulk encoder for the numeric and boolean values in selected columns of a layout."""
 
     __slots__ = ("_classes",)
 
@@ -22,10 +22,13 @@ class NumberTexts:
         self._classes = tuple(map(_CLASSES.get, types)) if PLAIN.issuperset(types) else None
 
     def of(self, values: tuple[Value, ...]) -> list[bytes] | None:
-        """The texts; None where one is no finite number of its point's type, or beyond 64 bits signed."""
+        """Return each value as text, or None if any has the wrong type, is not finite or exceeds signed 64
+        bits.
+        """
         if self._classes is None or tuple(map(type, values)) != self._classes:
             return None
         text = encode(values)
-        if b"null" in text or max(values) > INTEGER_MAX or min(values) < INTEGER_MIN:  # type: ignore[type-var, operator]  # all are numbers
+        # all are numbers
+        if b"null" in text or max(values) > INTEGER_MAX or min(values) < INTEGER_MIN:  # type: ignore[type-var, operator]
             return None
         return text[1:-1].split(b",")

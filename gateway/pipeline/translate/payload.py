@@ -1,4 +1,4 @@
-"""What fields of a payload can say, and how: qualities, times and values as JSON. Never a lie."""
+"""Payload field sources and formats, and the encoding of qualities, times and values."""
 
 from __future__ import annotations
 
@@ -30,23 +30,24 @@ class Source(enum.Enum):
 
     VALUE = "value"
     QUALITY = "quality"
-    TIME = "time"  # the device's, or ours where it gave none: TIME_ORIGIN says which
-    TIME_ORIGIN = "time_origin"  # whose clock, and whether ours could be trusted: see `gateway_origin`
+    TIME = "time"  # the device's time, or the gateway's if the device supplied none; see TIME_ORIGIN
+    # which clock was used and whether the gateway's was synchronised: see `gateway_origin`
+    TIME_ORIGIN = "time_origin"
     TIME_QUALITY = "time_quality"
     RECEIVED = "received"
     SEQ = "seq"
     EPOCH = "epoch"
     PART = "part"  # 1, 2 … for further messages of one batch on one topic; absent for the first
     UNIT = "unit"  # engineering unit
-    LABEL = "label"  # text of an enumerated value, null where it has none
+    LABEL = "label"  # label of an enumerated value, null if it has none
     DEVICE = "device"
     TAG = "tag"
     SITE = "site"
     GATEWAY = "gateway"
     KIND = "kind"
     CAUSE = "cause"
-    MISSING = "missing"  # values taken out of the backlog right before this one; absent where none were
-    HISTORICAL = "historical"  # true where the journal is replayed or a device's history read; else absent
+    MISSING = "missing"  # number of values dropped from the backlog just before this one; absent if none
+    HISTORICAL = "historical"  # true for journal replays and for history read from a device; otherwise absent
 
 
 class TimeUnit(enum.Enum):
@@ -54,20 +55,20 @@ class TimeUnit(enum.Enum):
 
     MS = "ms"  # rounded down
     NS = "ns"
-    RFC3339 = "rfc3339"  # with 3, 6 or 9 decimals, as few as lose nothing
+    RFC3339 = "rfc3339"  # with 3, 6 or 9 decimals, the fewest that lose no precision
 
 
 class Format(enum.Enum):
-    """The form of a payload."""
+    """The format of a payload."""
 
     JSON = "json"
-    RAW = "raw"  # the text of the value alone
-    MSGPACK = "msgpack"  # the object of `json`, in MessagePack
-    CBOR = "cbor"  # the same in CBOR, RFC 8949
+    RAW = "raw"  # only the value, as text
+    MSGPACK = "msgpack"  # the same object as `json`, in MessagePack
+    CBOR = "cbor"  # the same object as `json`, in CBOR (RFC 8949)
     INFLUX = "influx"  # InfluxData's line protocol
     SENML = "senml"  # RFC 8428 in JSON
-    SENML_CBOR = "senml-cbor"  # the same in CBOR
-    TEMPLATE = "template"  # a text of the user's, in Jinja's language
+    SENML_CBOR = "senml-cbor"  # SenML in CBOR
+    TEMPLATE = "template"  # a user-defined Jinja template
 
 
 OBJECTS: Final = frozenset(
@@ -76,30 +77,31 @@ OBJECTS: Final = frozenset(
 SENML: Final = frozenset({Format.SENML, Format.SENML_CBOR})
 OPTIONAL: Final = frozenset(
     {Source.PART, Source.MISSING, Source.HISTORICAL}
-)  # written last, and only where they say something
+)  # written last, and only if they have a value
 KIND_NAMES: Final = {kind: kind.name.lower() for kind in Kind}
 CAUSE_NAMES: Final = {cause: cause.name.lower() for cause in Cause}
 DEVICE_TIME: Final = "device"
 GATEWAY_TIME: Final = "gateway"
 UNSYNCHRONISED_TIME: Final = "gateway-unsynchronised"
 DATED_TIME: Final = "gateway-dated"
-RAW_BAD: Final = b""  # no text at all: any text could be taken for a value
+RAW_BAD: Final = b""  # empty, because any text could be mistaken for a value
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_QUALITY_TEXTS_MAX: Final = 1024  # combinations of reasons seen in practice are few
+_QUALITY_TEXTS_MAX: Final = 1024  # few combinations of quality reasons occur in practice
 
 encode: Final = msgspec.json.Encoder().encode
 
 
 @functools.lru_cache(maxsize=_QUALITY_TEXTS_MAX)
 def quality_text(quality: Quality) -> str:
-    """`good`, `bad/comm-lost` …"""
+    """Return a quality as text, such as `good` or `bad/comm-lost`."""
     return describe(quality)
 
 
 def honest(value: Value, quality: Quality) -> tuple[Value, Quality]:
-    """The value as it may be shown: None where the quality is bad, bad where there is no value.
+    """Return a consistent value and quality: None if the quality is bad, and bad quality if there is no
+    value.
 
-    NaN is bad/invalid and an infinity bad/overflow: JSON has no word for either.
+    NaN becomes bad/invalid and infinity bad/overflow, because JSON cannot represent them.
     """
     if quality & BAD:
         return None, quality
@@ -111,16 +113,16 @@ def honest(value: Value, quality: Quality) -> tuple[Value, Quality]:
 
 
 def gateway_origin(time_quality: Quality) -> str:
-    """How much the time of our own clock is worth: it followed a reference, did not, or was told later."""
+    """Return the origin of a gateway timestamp: synchronised, unsynchronised or dated later."""
     if time_quality & DATED_LATER:
         return DATED_TIME
     return UNSYNCHRONISED_TIME if time_quality & CLOCK_NOT_SYNCHRONISED else GATEWAY_TIME
 
 
 def label_of(point: Point, value: Value) -> str | None:
-    """The text that the map declares for an enumerated value; None where it declares none.
+    """Return the label that the device map declares for an enumerated value, or None.
 
-    Of flags the texts of all bits that are set, joined by ", "; a bit without a text is `bit 5`.
+    For flags, return the labels of all set bits, joined by ", ". A bit without a label appears as `bit 5`.
     """
     if point.flags and isinstance(value, int):
         texts = dict(point.flags)
@@ -134,7 +136,7 @@ def label_of(point: Point, value: Value) -> str | None:
 
 
 def raw_text(value: Value) -> bytes:
-    """`raw` payload of an honest value: true, false, a number, the text itself; empty where it is bad."""
+    """Return the `raw` payload of a sanitised value: true, false, a number or the text; empty if it is bad."""
     if value is None:
         return RAW_BAD
     if isinstance(value, str):
@@ -145,28 +147,31 @@ def raw_text(value: Value) -> bytes:
 
 
 def time_writer(unit: TimeUnit) -> Callable[[int], int | str | None]:
-    """Nanoseconds since 1970 in a unit; None where RFC 3339 cannot write it (years outside 1 to 9999)."""
+    """Return a function that converts nanoseconds since 1970 to `unit`.
+
+    For RFC 3339 it returns None for years outside 1 to 9999.
+    """
     return {TimeUnit.MS: milliseconds, TimeUnit.NS: nanoseconds, TimeUnit.RFC3339: rfc3339}[unit]
 
 
 def milliseconds(time_ns: int) -> int:
-    """Rounded down, as clocks do."""
+    """Convert nanoseconds to milliseconds, rounding down."""
     return time_ns // 1_000_000
 
 
 def nanoseconds(time_ns: int) -> int:
-    """As it is."""
+    """Return the time in nanoseconds unchanged."""
     return time_ns
 
 
 def rfc3339(time_ns: int) -> str | None:
-    """RFC 3339 §5.6 in UTC, for example `2026-01-31T08:00:00.250Z`."""
+    """Format a time in UTC according to RFC 3339 §5.6, for example `2026-01-31T08:00:00.250Z`."""
     seconds, fraction_ns = divmod(time_ns, 1_000_000_000)
     try:
-        whole = (_EPOCH + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S")
+        date_time = (_EPOCH + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S")
     except OverflowError:
         return None
     digits = f"{fraction_ns:09d}"
     while len(digits) > 3 and digits.endswith("000"):
         digits = digits[:-3]
-    return f"{whole.rjust(19, '0')}.{digits}Z"
+    return f"{date_time.rjust(19, '0')}.{digits}Z"

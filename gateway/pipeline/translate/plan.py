@@ -1,4 +1,4 @@
-"""A rule compiled for a layout: batches in, (topic, payload) out. The same batch, the same bytes."""
+"""Compiles a publish rule for a layout into a plan, which deterministically converts batches to messages."""
 
 from __future__ import annotations
 
@@ -22,23 +22,25 @@ Message = tuple[bytes, bytes]
 
 
 class Plan(Protocol):
-    """One rule for one layout."""
+    """A publish rule compiled for one layout."""
 
     def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:
-        """Topic and payload of each message, in order; the batch must be of the layout compiled for.
+        """Return the topic and payload of each message, in order. The batch must have the plan's layout.
 
-        `historical` is True where the journal is replayed: it adds a field where the rule has one for it and
-        changes nothing else. Never raises for any value, quality or time a batch can hold.
+        `historical` is true during a journal replay; it only adds a field, if the rule has one for it. Never
+        raises for any value, quality or time that a batch can hold.
         """
         ...
 
     def topics(self) -> Iterator[tuple[bytes, str]]:
-        """Each topic with who owns it (`device/tag`, or the device): the same topic twice is a clash."""
+        """Yield each topic with its owner (`device/tag` or the device), so that duplicate topics can be
+        detected.
+        """
         ...
 
 
 class SplitPlan:
-    """A message for each batch and topic, where an attribute of tags is in a topic without {tag}."""
+    """A plan with one message per batch and topic, for a topic that uses a tag attribute but not {tag}."""
 
     __slots__ = ("_plans",)
 
@@ -55,7 +57,7 @@ class SplitPlan:
 
 
 def compile_rule(rule: RuleSpec, layout: Layout, *, gateway: str, site: str) -> Plan | None:
-    """The plan, or None where nothing of the layout matches. Raises `RuleError` with every fault found."""
+    """Return the plan, or None if no point of the layout matches. Raises `RuleError` with all problems."""
     attributes = attribute_names(layout)
     problems = check_rule(rule, attributes=attributes)
     if problems:
@@ -63,21 +65,21 @@ def compile_rule(rule: RuleSpec, layout: Layout, *, gateway: str, site: str) -> 
     columns = select(layout, Match(rule.match, rule.where))
     if columns == ():
         return None
-    wanted = tuple(range(len(layout))) if columns is None else columns
-    layout = renamed(layout, wanted, rule.rename)
+    selected = tuple(range(len(layout))) if columns is None else columns
+    layout = renamed(layout, selected, rule.rename)
     names = {"gateway": called(rule.rename, "gateway", gateway), "site": called(rule.rename, "site", site)}
     template = TopicTemplate(rule.topic, attributes=attributes)
-    if rule.nest and (problems := check_paths([layout.points[column].tag for column in wanted])):
+    if rule.nest and (problems := check_paths([layout.points[column].tag for column in selected])):
         raise RuleError(problems)
-    topics = _topics(template, layout, wanted, **names)
+    topics = _topics(template, layout, selected, **names)
     if rule.is_per_tag:
         return _plan(rule, layout, columns, topics, **names)
     groups: dict[bytes, list[int]] = {}
-    for column in wanted:
+    for column in selected:
         groups.setdefault(topics[column] or b"", []).append(column)
     if len(groups) == 1:
         return _plan(rule, layout, columns, next(iter(groups)), **names)
-    return SplitPlan(_plan(rule, layout, tuple(own), topic, **names) for topic, own in groups.items())
+    return SplitPlan(_plan(rule, layout, tuple(group), topic, **names) for topic, group in groups.items())
 
 
 def _plan(
@@ -89,21 +91,21 @@ def _plan(
     gateway: str,
     site: str,
 ) -> Plan:
-    """By format; `topics` are one for the batch or by column."""
+    """Create the plan for the rule's format. `topics` is one topic for the batch, or one per column."""
     fields = sources_of(rule)
-    wanted = tuple(range(len(layout))) if columns is None else columns
+    selected = tuple(range(len(layout))) if columns is None else columns
     if rule.format is Format.TEMPLATE:
         from gateway.pipeline.translate.plan_template import TemplatePlan
 
-        return TemplatePlan(rule, layout, wanted, topics, gateway=gateway, site=site)
+        return TemplatePlan(rule, layout, selected, topics, gateway=gateway, site=site)
     if rule.format is Format.INFLUX:
         from gateway.pipeline.translate.plan_influx import InfluxPlan
 
-        return InfluxPlan(rule, layout, wanted, topics, fields, gateway=gateway, site=site)
+        return InfluxPlan(rule, layout, selected, topics, fields, gateway=gateway, site=site)
     if rule.format in SENML:
         from gateway.pipeline.translate.plan_senml import SenmlPlan
 
-        return SenmlPlan(rule, layout, wanted, topics, fields, gateway=gateway, site=site)
+        return SenmlPlan(rule, layout, selected, topics, fields, gateway=gateway, site=site)
     if isinstance(topics, bytes):
         return DevicePlan(rule, layout, columns, topics, fields, gateway=gateway, site=site)
     if rule.format is Format.RAW:
@@ -114,11 +116,11 @@ def _plan(
 def _topics(
     template: TopicTemplate, layout: Layout, columns: tuple[int, ...], *, gateway: str, site: str
 ) -> tuple[bytes | None, ...]:
-    """The topic of each column of the layout; None for those the rule does not match."""
-    has_own = template.has_tag or any(layout.points[column].attributes for column in columns)
+    """Return the topic of each column of the layout, or None for columns that the rule does not match."""
+    varies_by_point = template.has_tag or any(layout.points[column].attributes for column in columns)
     topics: list[bytes | None] = [None] * len(layout)
     problems: list[Problem] = []
-    for column in columns if has_own else columns[:1]:
+    for column in columns if varies_by_point else columns[:1]:
         try:
             names = names_of(layout, layout.points[column], gateway=gateway, site=site)
             topics[column] = template.render(names)
@@ -126,7 +128,7 @@ def _topics(
             problems.extend(error.problems)
     if problems:
         raise RuleError(problems)
-    if not has_own:
+    if not varies_by_point:
         for column in columns:
             topics[column] = topics[columns[0]]
     return tuple(topics)

@@ -1,4 +1,4 @@
-"""Plans of line protocol: a line for each value, or for each time of a batch."""
+"""Plans for InfluxDB line protocol: one line per value, or per timestamp in a batch."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from gateway.pipeline.translate.plan_tag import Message, Topics, owners
 from gateway.pipeline.translate.rule import RuleSpec
 from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, names_of
 
-SHAPES_MAX: Final = 256  # sets of changed columns that are compiled at a time
+SHAPES_MAX: Final = 256  # cached line templates, one per set of changed columns
 BY_POINT: Final = frozenset(
     {Source.VALUE, Source.QUALITY, Source.LABEL, Source.UNIT, Source.TAG, Source.MISSING}
 )
@@ -31,10 +31,10 @@ Shape: TypeAlias = tuple[bytes, tuple[int, ...], NumberTexts]
 
 
 class InfluxPlan:
-    """Lines of one layout; `topics` by column, or one for the device.
+    """A line protocol plan for one layout. `topics` is one topic per column, or one for the device.
 
-    A bad value is left out and its quality said. In a line of many tags a value is the field `tag`, and what
-    else is said of it `tag_name`: its quality only where it is not good.
+    A bad value is omitted and its quality is written. In a line with several tags, each value is the field
+    `tag` and its other fields are `tag_name`; the quality is written only if it is not good.
     """
 
     def __init__(
@@ -48,7 +48,7 @@ class InfluxPlan:
         gateway: str,
         site: str,
     ) -> None:
-        """Raises `RuleError` for names that cannot stand in a line, or stand in it twice."""
+        """Raises `RuleError` for names that are invalid in line protocol or occur twice in a line."""
         self._layout = layout
         self._columns = columns
         self._topics = topics
@@ -64,8 +64,10 @@ class InfluxPlan:
             raise RuleError(self._problems)
         sources = [source for _, source in fields]
         self._is_quick = _QUICK.issuperset(sources) and sources.count(Source.VALUE) == 1
-        told = [source for source in sources if source in {Source.VALUE, Source.TIME_ORIGIN}]
-        self._origin_place = told.index(Source.TIME_ORIGIN) - 1 if Source.TIME_ORIGIN in told else None
+        slot_sources = [source for source in sources if source in {Source.VALUE, Source.TIME_ORIGIN}]
+        self._origin_place = (
+            slot_sources.index(Source.TIME_ORIGIN) - 1 if Source.TIME_ORIGIN in slot_sources else None
+        )
         self._shape = functools.lru_cache(maxsize=SHAPES_MAX)(self._make_shape)
 
     def topics(self) -> Iterator[tuple[bytes, str]]:
@@ -89,19 +91,21 @@ class InfluxPlan:
             text = self._line_of_good(batch)
         if text is None:
             groups = _groups(batch, rows_of(batch, rows_at))
-            made = [self._line(batch, group, historical=historical) for group in groups]
-            text = b"\n".join(line for line in made if line)
+            group_lines = [self._line(batch, group, historical=historical) for group in groups]
+            text = b"\n".join(line for line in group_lines if line)
         return [(topics, text)] if text else []
 
     def _lines_of_plain(self, batch: Batch, topics: Topics) -> list[Message]:
-        """A line for each value, where all have one time."""
-        time_ns, doubt = batch.source_time_ns, batch.time_quality
-        told = origin(time_ns, doubt) if isinstance(doubt, int) else ""
-        when = f" {self._write_time(time_ns if isinstance(time_ns, int) else our_time_ns(batch))}".encode()
+        """Return one message per value, for a batch with a single timestamp."""
+        time_ns, time_quality = batch.source_time_ns, batch.time_quality
+        time_origin = origin(time_ns, time_quality) if isinstance(time_quality, int) else ""
+        timestamp = (
+            f" {self._write_time(time_ns if isinstance(time_ns, int) else our_time_ns(batch))}".encode()
+        )
         ends: dict[tuple[Quality, bool], tuple[bytes, bytes, bytes]] = {}
         quality = batch.quality
         qualities = quality if isinstance(quality, tuple) else repeat(quality)
-        made: list[Message] = []
+        messages: list[Message] = []
         for column, value, quality in zip(columns_of(batch), batch.values, qualities, strict=False):
             topic = topics[column]
             if topic is None:
@@ -109,18 +113,23 @@ class InfluxPlan:
             value, quality = influx.representable(*honest(value, quality))
             end = ends.get((quality, value is None))
             if end is None:
-                end = ends[quality, value is None] = self._ends(quality, told, has_value=value is not None)
+                end = ends[quality, value is None] = self._ends(
+                    quality, time_origin, has_value=value is not None
+                )
             tags, before, after = end
             text = b""
             if value is not None:
                 text = influx.field_value(value, is_float=self._layout.points[column].type is ValueType.FLOAT)
             elif not before and not after:
-                continue  # nothing to say but when
-            made.append((topic, self._heads[column] + tags + before + text + after + when))
-        return made
+                continue  # the line would have only a timestamp
+            messages.append((topic, self._heads[column] + tags + before + text + after + timestamp))
+        return messages
 
-    def _ends(self, quality: Quality, told: str, *, has_value: bool) -> tuple[bytes, bytes, bytes]:
-        """Tags, and what stands before and after the value; all empty where nothing is said of a bad one."""
+    def _ends(self, quality: Quality, time_origin: str, *, has_value: bool) -> tuple[bytes, bytes, bytes]:
+        """Return the tags and the bytes before and after the value.
+
+        All are empty if a bad value yields no field.
+        """
         text = quality_text(quality)
         tags = b"".join(b"," + influx.key(name) + b"=" + influx.key(text) for name in self._quality_tags)
         if not has_value and all(source is not Source.QUALITY for _, source in self._fields):
@@ -131,89 +140,89 @@ class InfluxPlan:
                 sides[-1].append(influx.key(name) + b"=")
                 sides.append([])
             elif source in {Source.QUALITY, Source.TIME_ORIGIN}:
-                said = text if source is Source.QUALITY else told
-                sides[-1].append(influx.key(name) + b"=" + influx.field_value(said))
+                content = text if source is Source.QUALITY else time_origin
+                sides[-1].append(influx.key(name) + b"=" + influx.field_value(content))
         after = b"".join(b"," + part for part in sides[1]) if has_value else b""
         return tags, b" " + b",".join(sides[0]), after
 
     def _line_of_good(self, batch: Batch) -> bytes | None:
-        """None where something is not as in most batches after all."""
+        """Encode a batch of good values on the fast path. Return None if the batch needs the slow path."""
         if not is_plain(batch, tells_time_quality=False):
             return None
-        template, places, texts = self._shape(batch.columns)
+        template, rows, texts = self._shape(batch.columns)
         values = batch.values
-        if len(places) != len(values):
-            values = tuple(values[place] for place in places)
-        said = texts.of(values) if values else None
-        if said is None:
+        if len(rows) != len(values):
+            values = tuple(values[index] for index in rows)
+        encoded = texts.of(values) if values else None
+        if encoded is None:
             return None
         time_ns = batch.source_time_ns
         if self._origin_place is not None:
-            told = origin(time_ns, batch.time_quality) if isinstance(batch.time_quality, int) else ""
-            said.insert(0 if self._origin_place < 0 else len(said), told.encode())
-        when = self._write_time(time_ns if isinstance(time_ns, int) else our_time_ns(batch))
-        return template % (*said, when)
+            time_origin = origin(time_ns, batch.time_quality) if isinstance(batch.time_quality, int) else ""
+            encoded.insert(0 if self._origin_place < 0 else len(encoded), time_origin.encode())
+        timestamp = self._write_time(time_ns if isinstance(time_ns, int) else our_time_ns(batch))
+        return template % (*encoded, timestamp)
 
     def _make_shape(self, columns: tuple[int, ...] | None) -> Shape:
-        """A line with slots for what changes, the rows that go into it, and how they are written."""
-        wanted = set(self._columns)
-        given = tuple(range(len(self._layout))) if columns is None else columns
-        places = tuple(row for row, column in enumerate(given) if column in wanted)
-        shown = tuple(given[place] for place in places)
-        if len(set(shown)) != len(shown):  # a column repeats, so that there are several lines
+        """Return a line template with placeholders, the rows that fill it, and their encoder."""
+        selected = set(self._columns)
+        batch_columns = tuple(range(len(self._layout))) if columns is None else columns
+        rows = tuple(row for row, column in enumerate(batch_columns) if column in selected)
+        published = tuple(batch_columns[index] for index in rows)
+        if len(set(published)) != len(published):  # a column repeats, so several lines are needed
             return b"", (), NumberTexts(self._layout, ())
         parts: list[bytes] = []
         for name, source in self._fields:
             if source is Source.TIME_ORIGIN:
                 parts.append(_escaped(influx.key(name)) + b'="%b"')
             elif source is Source.VALUE:
-                kinds = [self._layout.points[column].type for column in shown]
+                kinds = [self._layout.points[column].type for column in published]
                 parts += [
                     _escaped(self._keys[column, name]) + (b"=%bi" if kind is ValueType.INT else b"=%b")
-                    for column, kind in zip(shown, kinds, strict=True)
+                    for column, kind in zip(published, kinds, strict=True)
                 ]
         text = _escaped(self._heads[self._columns[0]]) + b" " + b",".join(parts) + b" %d"
-        return text, places, NumberTexts(self._layout, shown)
+        return text, rows, NumberTexts(self._layout, published)
 
     def _line(self, batch: Batch, rows: list[Row], *, historical: bool) -> bytes:
-        """One line of rows of one time; empty where it would have nothing to say of any of them."""
-        said = Rows(batch, rows, self._layout, write_time=self._write_time, constants=self._constants)
-        shown = list(map(influx.representable, said.values, said.qualities))
+        """Encode rows with the same timestamp as one line. Return empty bytes if there is nothing to write."""
+        row_data = Rows(batch, rows, self._layout, write_time=self._write_time, constants=self._constants)
+        samples = list(map(influx.representable, row_data.values, row_data.qualities))
         parts: list[bytes] = []
-        is_said = False
+        has_content = False
         for name, source in self._fields:
             if source not in BY_POINT:
-                told = (historical or None) if source is Source.HISTORICAL else said.column(source)[0]
-                if told is not None:
-                    parts.append(influx.key(name) + b"=" + influx.field_value(told))
+                content = (historical or None) if source is Source.HISTORICAL else row_data.column(source)[0]
+                if content is not None:
+                    parts.append(influx.key(name) + b"=" + influx.field_value(content))
                 continue
-            for (_, column), told in zip(rows, self._told(said, shown, source), strict=True):
-                if told is not None:
+            for (_, column), content in zip(rows, self._told(row_data, samples, source), strict=True):
+                if content is not None:
                     is_float = source is Source.VALUE and self._layout.points[column].type is ValueType.FLOAT
-                    text = influx.field_value(told, is_float=is_float)
+                    text = influx.field_value(content, is_float=is_float)
                     parts.append(self._keys[column, name] + b"=" + text)
-                    is_said = is_said or source in {Source.VALUE, Source.QUALITY, Source.LABEL}
-        if not is_said:
+                    has_content = has_content or source in {Source.VALUE, Source.QUALITY, Source.LABEL}
+        if not has_content:
             return b""
         head = self._heads[rows[0][1] if self._is_per_tag else self._columns[0]]
         for name in self._quality_tags:
-            head += b"," + influx.key(name) + b"=" + influx.key(quality_text(shown[0][1]))
-        time_ns = said.times_ns[0]
-        when = self._write_time(said.our_time_ns if time_ns is None else time_ns)
-        return head + b" " + b",".join(parts) + f" {when}".encode()
+            head += b"," + influx.key(name) + b"=" + influx.key(quality_text(samples[0][1]))
+        time_ns = row_data.times_ns[0]
+        timestamp = self._write_time(row_data.our_time_ns if time_ns is None else time_ns)
+        return head + b" " + b",".join(parts) + f" {timestamp}".encode()
 
-    def _told(self, said: Rows, shown: list[tuple[Any, int]], source: Source) -> list[Any]:
-        """What is said of each row; None where nothing is."""
+    def _told(self, row_data: Rows, samples: list[tuple[Any, int]], source: Source) -> list[Any]:
+        """Return the value of a field for each row, or None where the field is omitted."""
         if source is Source.VALUE:
-            return [value for value, _ in shown]
+            return [value for value, _ in samples]
         if source is Source.QUALITY:
-            return [quality_text(quality) if quality or self._is_per_tag else None for _, quality in shown]
+            return [quality_text(quality) if quality or self._is_per_tag else None for _, quality in samples]
         if source is Source.MISSING:
-            return [count or None for count in said.missing]
-        return said.column(source)
+            return [count or None for count in row_data.missing]
+        return row_data.column(source)
 
     def _name_lines(self, rule: RuleSpec, *, gateway: str, site: str) -> dict[int, bytes]:
-        """Measurement and tags, by column; of a line of many tags at its first column."""
+        """Return the encoded measurement and tags by column. A line with several tags uses its first column."""
         template = TopicTemplate(rule.measurement, attributes=attribute_names(self._layout))
         heads: dict[int, bytes] = {}
         for column in self._columns if self._is_per_tag else self._columns[:1]:
@@ -223,9 +232,9 @@ class InfluxPlan:
             self._check("measurement", name)
             texts = {Source.DEVICE: names["device"], Source.TAG: point.tag, Source.UNIT: point.unit}
             head = influx.measurement(name)
-            for tag, word in rule.tags:
+            for tag, source_name in rule.tags:
                 self._check("tags", tag)
-                text = {**texts, **self._constants}.get(Source(word), "")
+                text = {**texts, **self._constants}.get(Source(source_name), "")
                 if not influx.is_tag_value(text):
                     self._fault("tags", f"{tag}: {text!r}", "text without line breaks, and no \\ at its end")
                 elif text:
@@ -234,15 +243,15 @@ class InfluxPlan:
         return heads
 
     def _name_fields(self) -> dict[tuple[int, str], bytes]:
-        """How the key of a field is written, by column and name."""
+        """Return the encoded field keys by column and field name."""
         keys: dict[tuple[int, str], bytes] = {}
         owners_of: dict[str, str] = {}
 
         def own(name: str, owner: str) -> None:
             self._check("fields", name)
             if owners_of.setdefault(name, owner) != owner:
-                found = f"the field {name!r} for {owners_of[name]} and for {owner}"
-                self._fault("fields", found, "other names of fields or tags")
+                conflict = f"the field {name!r} for {owners_of[name]} and for {owner}"
+                self._fault("fields", conflict, "other names of fields or tags")
 
         for name, source in self._fields:
             if self._is_per_tag or source not in BY_POINT:
@@ -255,28 +264,28 @@ class InfluxPlan:
                 keys[column, name] = influx.key(full)
         return keys
 
-    def _check(self, where: str, name: str) -> None:
+    def _check(self, key: str, name: str) -> None:
         if not influx.is_name(name):
-            self._fault(where, repr(name), influx.NAME_EXPECTED)
+            self._fault(key, repr(name), influx.NAME_EXPECTED)
 
-    def _fault(self, where: str, found: str, expected: str) -> None:
-        problem = Problem((where,), found, expected)
+    def _fault(self, key: str, found: str, expected: str) -> None:
+        problem = Problem((key,), found, expected)
         if problem not in self._problems:
             self._problems.append(problem)
 
 
 def _groups(batch: Batch, rows: list[Row]) -> list[list[Row]]:
-    """Rows of one time and one doubt of it, cut before a point stands twice in a line."""
+    """Group the rows by timestamp and time quality, starting a new group when a point repeats."""
     groups: list[list[Row]] = []
     newest: dict[object, list[Row]] = {}
-    times, doubts = batch.source_time_ns, batch.time_quality
+    times, time_qualities = batch.source_time_ns, batch.time_quality
     for row, column in rows:
         key = (
             times[row] if isinstance(times, tuple) else times,
-            doubts[row] if isinstance(doubts, tuple) else doubts,
+            time_qualities[row] if isinstance(time_qualities, tuple) else time_qualities,
         )
         group = newest.get(key)
-        if group is None or any(known == column for _, known in group):
+        if group is None or any(other_column == column for _, other_column in group):
             group = newest[key] = []
             groups.append(group)
         group.append((row, column))

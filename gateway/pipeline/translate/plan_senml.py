@@ -1,4 +1,4 @@
-"""Plans of SenML: a pack for each value, or for each batch."""
+"""Plans for SenML: one pack per value or per batch."""
 
 from __future__ import annotations
 
@@ -25,10 +25,11 @@ Shape: TypeAlias = tuple[bytes, tuple[int, ...], NumberTexts]
 
 
 class SenmlPlan:
-    """Records of one layout; `topics` by column, or one for the device.
+    """A SenML plan for one layout. `topics` is one topic per column, or one for the device.
 
-    A value is the record `base name + tag`. What else is said of it is a record of its own, `tag_name`, as
-    §4.5.4 advises: its quality, in a pack of many tags only where it is not good. A bad value has no other.
+    A value is the record `base name + tag`. Each of its other fields is a separate record, `tag_name`, as RFC
+    8428 §4.5.4 advises. In a pack with several tags, the quality is written only if it is not good. A bad
+    value has no value record.
     """
 
     def __init__(
@@ -42,7 +43,7 @@ class SenmlPlan:
         gateway: str,
         site: str,
     ) -> None:
-        """Raises `RuleError` for names that SenML does not allow, or that two records would have."""
+        """Raises `RuleError` for names that SenML does not allow or that two records would share."""
         self._layout = layout
         self._columns = columns
         self._topics = topics
@@ -63,12 +64,13 @@ class SenmlPlan:
         """See `Plan.topics`."""
         return owners(self._layout, self._topics)
 
-    def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:  # noqa: ARG002  # no field
+    # SenML has no field for it
+    def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:  # noqa: ARG002
         """See `Plan.messages`."""
         rows = rows_of(batch, frozenset(self._columns))
         if isinstance(self._topics, tuple):
-            made = [(self._topics[row[1]], self._pack(batch, [row])) for row in rows]
-            return [(topic, payload) for topic, payload in made if topic is not None and payload]
+            packs = [(self._topics[row[1]], self._pack(batch, [row])) for row in rows]
+            return [(topic, payload) for topic, payload in packs if topic is not None and payload]
         payload: bytes | None = None
         if self._is_quick and not batch.quality and is_plain(batch, tells_time_quality=False):
             payload = self._pack_of_good(batch)
@@ -77,59 +79,63 @@ class SenmlPlan:
         return [(self._topics, payload)] if payload else []
 
     def _pack(self, batch: Batch, rows: list[Row]) -> bytes:
-        """Empty where nothing can be said of any row."""
-        said = Rows(batch, rows, self._layout, write_time=self._write_time, constants={})
-        times = said.column(Source.TIME)
+        """Encode the rows as a pack. Return empty bytes if they yield no records."""
+        row_data = Rows(batch, rows, self._layout, write_time=self._write_time, constants={})
+        times = row_data.column(Source.TIME)
         records: list[dict[str, Any]] = []
-        origins = said.column(Source.TIME_ORIGIN)
-        has_one_time, has_one_origin = len({*times}) == 1, len({*origins}) == 1 and not self._is_per_tag
+        origins = row_data.column(Source.TIME_ORIGIN)
+        has_same_time, has_same_origin = len({*times}) == 1, len({*origins}) == 1 and not self._is_per_tag
         for number, (_, column) in enumerate(rows):
             tag = self._layout.points[column].tag
-            own: list[dict[str, Any]] = []
-            value, quality = said.values[number], said.qualities[number]
+            point_records: list[dict[str, Any]] = []
+            value, quality = row_data.values[number], row_data.qualities[number]
             if value is not None:
                 label, content = senml.value_field(value)
                 unit = self._units[column]
-                own.append({"n": tag, **({"u": unit} if unit and label == "v" else {}), label: content})
+                point_records.append(
+                    {"n": tag, **({"u": unit} if unit and label == "v" else {}), label: content}
+                )
             if self._quality and (quality or self._is_per_tag):
-                own.append({"n": f"{tag}_{self._quality}", "vs": quality_text(quality)})
-            if self._origin and own and not has_one_origin:
-                own.append({"n": f"{tag}_{self._origin}", "vs": origins[number]})
-            if not has_one_time and times[number] is not None:
-                own = [{**record, "t": msgspec.Raw(times[number].encode())} for record in own]
-            records += own
+                point_records.append({"n": f"{tag}_{self._quality}", "vs": quality_text(quality)})
+            if self._origin and point_records and not has_same_origin:
+                point_records.append({"n": f"{tag}_{self._origin}", "vs": origins[number]})
+            if not has_same_time and times[number] is not None:
+                point_records = [
+                    {**record, "t": msgspec.Raw(times[number].encode())} for record in point_records
+                ]
+            records += point_records
         if not records:
             return b""
-        if self._origin and has_one_origin:
+        if self._origin and has_same_origin:
             records.append({"n": self._origin, "vs": origins[0]})
         base: dict[str, Any] = {"bn": self._base} if self._base else {}
-        if has_one_time and times[0] is not None:
+        if has_same_time and times[0] is not None:
             base["bt"] = msgspec.Raw(times[0].encode())
         records[0] = base | records[0]
         return self._encode(records)
 
     def _pack_of_good(self, batch: Batch) -> bytes | None:
-        """None where something is not as in most batches after all."""
-        template, places, texts = self._shape(batch.columns)
+        """Encode a batch of good values on the fast path. Return None if the batch needs the slow path."""
+        template, rows, texts = self._shape(batch.columns)
         values = batch.values
-        if len(places) != len(values):
-            values = tuple(values[place] for place in places)
-        said = texts.of(values) if values else None
-        time_ns, doubt = batch.source_time_ns, batch.time_quality
+        if len(rows) != len(values):
+            values = tuple(values[index] for index in rows)
+        encoded = texts.of(values) if values else None
+        time_ns, time_quality = batch.source_time_ns, batch.time_quality
         time = self._write_time(time_ns if isinstance(time_ns, int) else our_time_ns(batch))
-        if said is None or time is None or not isinstance(doubt, int):
+        if encoded is None or time is None or not isinstance(time_quality, int):
             return None
-        told = (origin(time_ns, doubt).encode(),) if self._origin else ()
-        return template % (time.encode(), *said, *told)
+        time_origin = (origin(time_ns, time_quality).encode(),) if self._origin else ()
+        return template % (time.encode(), *encoded, *time_origin)
 
     def _make_shape(self, columns: tuple[int, ...] | None) -> Shape:
-        """A pack with slots for what changes, the rows that go into it, and how they are written."""
-        wanted = set(self._columns)
-        given = tuple(range(len(self._layout))) if columns is None else columns
-        places = tuple(row for row, column in enumerate(given) if column in wanted)
-        shown = tuple(given[place] for place in places)
+        """Return a pack template with placeholders, the rows that fill it, and their encoder."""
+        selected = set(self._columns)
+        batch_columns = tuple(range(len(self._layout))) if columns is None else columns
+        rows = tuple(row for row, column in enumerate(batch_columns) if column in selected)
+        published = tuple(batch_columns[index] for index in rows)
         records: list[bytes] = []
-        for column in shown:
+        for column in published:
             point, unit = self._layout.points[column], self._units[column]
             is_number = point.type is not ValueType.BOOL
             head = encode({"n": point.tag, **({"u": unit} if unit and is_number else {})})[1:-1]
@@ -139,8 +145,8 @@ class SenmlPlan:
         base = _escaped(encode({"bn": self._base})[1:-1]) + b"," if self._base else b""
         return (
             b"[{" + base + b'"bt":%b,' + b"},{".join(records) + b"}]",
-            places,
-            NumberTexts(self._layout, shown),
+            rows,
+            NumberTexts(self._layout, published),
         )
 
     def _problems(self) -> Iterable[Problem]:
@@ -153,15 +159,18 @@ class SenmlPlan:
                 names[self._origin] = "time_origin"
             for name, owner in names.items():
                 if owners_of.setdefault(name, owner) != owner:
-                    found = f"the name {name!r} for {owners_of[name]} and for {owner}"
-                    yield Problem(("fields",), found, "other names of fields or tags")
+                    conflict = f"the name {name!r} for {owners_of[name]} and for {owner}"
+                    yield Problem(("fields",), conflict, "other names of fields or tags")
                 if not senml.NAME.fullmatch(self._base + name):
                     yield Problem(("base_name",), f"{self._base + name!r}", senml.NAME_EXPECTED)
                     return
 
 
 def seconds_writer(unit: TimeUnit) -> Callable[[int], str | None]:
-    """Seconds since 1970 with all decimals; None for what SenML would take as relative to now (§4.5.3)."""
+    """Return a function that formats a time as decimal seconds since 1970.
+
+    It returns None for times that SenML would interpret as relative to now (§4.5.3).
+    """
     digits = 3 if unit is TimeUnit.MS else 9
     step = 10 ** (9 - digits)
 
@@ -173,12 +182,15 @@ def seconds_writer(unit: TimeUnit) -> Callable[[int], str | None]:
 
 
 def _cbor() -> Callable[[Any], bytes]:
-    """§6: numbers as labels, octets as they are, times as the number that the JSON text means."""
+    """Return a CBOR encoder for packs (RFC 8428 §6): integer labels, raw octets and times as floats."""
     from cbor2 import dumps
 
     def write(records: list[dict[str, Any]]) -> bytes:
         return dumps(
-            [{senml.LABELS[name]: _plain(name, one) for name, one in each.items()} for each in records]
+            [
+                {senml.LABELS[name]: _plain(name, content) for name, content in record.items()}
+                for record in records
+            ]
         )
 
     return write

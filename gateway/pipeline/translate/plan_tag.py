@@ -1,4 +1,4 @@
-"""Plans of topics with {tag}: one message for each value."""
+"""Plans for topics with {tag}: one message per value."""
 
 from __future__ import annotations
 
@@ -19,27 +19,34 @@ from gateway.pipeline.translate.payload import OPTIONAL, Source, honest, quality
 from gateway.pipeline.translate.rule import RuleSpec
 
 Message: TypeAlias = tuple[bytes, bytes]
-Ends: TypeAlias = list[tuple[bytes, bytes]]  # what stands before and after the value, by kind of point
-Topics: TypeAlias = tuple[bytes | None, ...]  # by column of the layout, None where nothing is published
+Ends: TypeAlias = list[tuple[bytes, bytes]]  # the bytes before and after the value, for each template
+Topics: TypeAlias = tuple[bytes | None, ...]  # by layout column; None if the column is not published
 
 
 class RawPlan:
-    """The value alone, as text or as a number in bytes; empty where it is bad."""
+    """A plan that publishes only the value, as text or as a binary number.
+
+    A bad value gives an empty payload.
+    """
 
     __slots__ = ("_layout", "_topics", "_write")
 
     def __init__(self, layout: Layout, topics: Topics, *, binary: str = "") -> None:
-        """`binary`: one of `binary.FORMS`, for numbers alone, else `RuleError`; "": text."""
+        """`binary` is one of `binary.FORMS`, or empty for text.
+
+        Raises `RuleError` if it is set for non-numeric points.
+        """
         self._layout = layout
         self._topics = topics
         self._write = writer(binary) if binary else raw_text
         pairs = zip(layout.points, topics, strict=True)
         texts = [point for point, topic in pairs if topic is not None and point.type not in NUMBERS]
         if binary and texts:
-            found = f"{binary} for {texts[0].name}, which is {texts[0].type.value}"
-            raise RuleError([Problem(("binary",), found, "numbers alone, or no binary")])
+            mismatch = f"{binary} for {texts[0].name}, which is {texts[0].type.value}"
+            raise RuleError([Problem(("binary",), mismatch, "numbers alone, or no binary")])
 
-    def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:  # noqa: ARG002  # no fields
+    # raw payloads have no fields
+    def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:  # noqa: ARG002
         """See `Plan.messages`."""
         quality = batch.quality
         qualities = quality if isinstance(quality, tuple) else repeat(quality)
@@ -56,10 +63,10 @@ class RawPlan:
 
 
 class TagPlan:
-    """An object for each value, in JSON, MessagePack or CBOR.
+    """A plan that encodes each value as an object in JSON, MessagePack or CBOR.
 
-    An object is `head + value + tail`; head and tail are written once per batch for each quality and unit in
-    it. Only labels, and fields that show the value more than once, are put together row by row.
+    An object is `head + value + tail`. Head and tail are encoded once per batch for each quality and unit.
+    Only payloads with labels, or with the value in several fields, are built row by row.
     """
 
     __slots__ = ("_constants", "_encoding", "_fields", "_historical", "_layout", "_missing", "_part",
@@ -87,7 +94,7 @@ class TagPlan:
         self._part = next((name for name, source in fields if source is Source.PART), None)
         sources = [source for _, source in self._fields]
         self._templates: list[Template] = []
-        self._template_of: list[int] = []  # by column
+        self._template_of: list[int] = []  # template index by column
         if sources.count(Source.VALUE) == 1 and Source.LABEL not in sources:
             self._compile_templates()
 
@@ -106,19 +113,19 @@ class TagPlan:
         ends: dict[Quality, Ends] = {}
         template_of, topics = self._template_of, self._topics
         write, null = self._encoding.value, self._encoding.null
-        made: list[Message] = []
+        messages: list[Message] = []
         for column, value, quality in zip(columns_of(batch), batch.values, qualities, strict=False):
             topic = topics[column]
             if topic is None:
                 continue
             text = null if quality & BAD else write(value)
-            if text == null:  # no value, NaN or an infinity: the quality says so
+            if text == null:  # None, NaN or infinity: make the quality bad
                 quality = honest(value, quality)[1]
             if quality not in ends:
                 ends[quality] = self._ends(batch, quality)
             head, tail = ends[quality][template_of[column]]
-            made.append((topic, head + text + tail))
-        return made
+            messages.append((topic, head + text + tail))
+        return messages
 
     def topics(self) -> Iterator[tuple[bytes, str]]:
         """See `Plan.topics`."""
@@ -130,13 +137,13 @@ class TagPlan:
 
     def _row_by_row(self, batch: Batch, *, historical: bool) -> list[Message]:
         rows = [row for row in rows_of(batch, None) if self._topics[row[1]] is not None]
-        said = Rows(batch, rows, self._layout, write_time=self._write_time, constants=self._constants)
+        row_data = Rows(batch, rows, self._layout, write_time=self._write_time, constants=self._constants)
         names = [name for name, _ in self._fields]
-        columns = [said.column(source) for _, source in self._fields]
+        columns = [row_data.column(source) for _, source in self._fields]
         seen = Counter[int]()
-        made: list[Message] = []
-        told = zip(rows, zip(*columns, strict=True), said.missing, strict=True)
-        for (_, column), fields, missing in told:
+        messages: list[Message] = []
+        row_fields = zip(rows, zip(*columns, strict=True), row_data.missing, strict=True)
+        for (_, column), fields, missing in row_fields:
             payload = dict(zip(names, fields, strict=True))
             if missing and self._missing:
                 payload[self._missing] = missing
@@ -147,16 +154,16 @@ class TagPlan:
             seen[column] += 1
             topic = self._topics[column]
             if topic is not None:
-                made.append((topic, self._encoding.encode(payload)))
-        return made
+                messages.append((topic, self._encoding.encode(payload)))
+        return messages
 
     def _compile_templates(self) -> None:
-        known: dict[tuple[str, str], int] = {}
+        template_indices: dict[tuple[str, str], int] = {}
         has_tag = any(source is Source.TAG for _, source in self._fields)
         for point in self._layout.points:
             kind = (point.unit, point.tag if has_tag else "")
-            if kind not in known:
-                known[kind] = len(known)
+            if kind not in template_indices:
+                template_indices[kind] = len(template_indices)
                 constants = {
                     Source.TIME_QUALITY: quality_text(GOOD),
                     Source.UNIT: point.unit,
@@ -165,11 +172,11 @@ class TagPlan:
                     **self._constants,
                 }
                 self._templates.append(Template(self._fields, constants, self._write_time, self._encoding))
-            self._template_of.append(known[kind])
+            self._template_of.append(template_indices[kind])
 
 
 def owners(layout: Layout, topics: Topics | bytes) -> Iterator[tuple[bytes, str]]:
-    """Each topic with its owner: a topic by column, or one for the device."""
+    """Yield each topic with its owner: the point for per-column topics, otherwise the device."""
     if isinstance(topics, bytes):
         yield topics, layout.device
         return

@@ -1,4 +1,4 @@
-"""Plans of templates: a text for each value, or for each batch, as the user writes it."""
+"""Plans for user-defined templates: one rendered text per value or per batch."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from gateway.pipeline.translate.plan_tag import Message, Topics, owners
 from gateway.pipeline.translate.rule import RuleSpec
 from gateway.pipeline.translate.template_text import TemplateError, compile_text
 
-TEMPLATES_MAX: Final = 64  # texts whose compiled form is kept for further layouts
+TEMPLATES_MAX: Final = 64  # compiled templates that are cached for reuse with other layouts
 BY_ROW: Final = (
     Source.TAG, Source.VALUE, Source.QUALITY, Source.TIME, Source.TIME_ORIGIN, Source.TIME_QUALITY,
     Source.UNIT, Source.LABEL,
@@ -43,10 +43,10 @@ _compile: Final = functools.lru_cache(maxsize=TEMPLATES_MAX)(compile_text)
 
 
 class TemplatePlan:
-    """One template for one layout; `topics` by column, or one for the device.
+    """A template plan for one layout. `topics` is one topic per column, or one for the device.
 
-    Raises `TemplateError` for values that the template was not written for (5 where it divides by
-    `value - 5`); what every point can show is tried when it is compiled.
+    Rendering raises `TemplateError` for values that the template cannot handle, such as 5 if it divides by
+    `value - 5`. Common cases are tested at compile time.
     """
 
     def __init__(
@@ -81,31 +81,35 @@ class TemplatePlan:
         rows = rows_of(batch, self._wanted)
         if not rows:
             return []
-        once, points = self._names(batch, rows, historical=historical)
+        batch_fields, points = self._names(batch, rows, historical=historical)
         if isinstance(self._topics, bytes):
             values = {point["tag"]: point["value"] for point in points}
-            return [(self._topics, self._write({**once, "points": points, "values": values}))]
-        made = ((self._topics[row[1]], point) for row, point in zip(rows, points, strict=True))
-        return [(topic, self._write({**once, **point})) for topic, point in made if topic is not None]
+            return [(self._topics, self._write({**batch_fields, "points": points, "values": values}))]
+        pairs = ((self._topics[row[1]], point) for row, point in zip(rows, points, strict=True))
+        return [
+            (topic, self._write({**batch_fields, **point})) for topic, point in pairs if topic is not None
+        ]
 
     def _names(
         self, batch: Batch, rows: list[Row], *, historical: bool
     ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-        """What is said once, and of each row."""
-        said = Rows(batch, rows, self._layout, write_time=self._write_time, constants=self._constants)
-        once = {source.value: said.once(source) for source in ONCE} | {"historical": historical}
-        columns = [said.column(source) for source in BY_ROW]
+        """Return the template variables for the whole batch and for each row."""
+        row_data = Rows(batch, rows, self._layout, write_time=self._write_time, constants=self._constants)
+        batch_fields = {source.value: row_data.once(source) for source in ONCE} | {"historical": historical}
+        columns = [row_data.column(source) for source in BY_ROW]
         names = [source.value for source in BY_ROW]
         points = [
             dict(zip(names, fields, strict=True)) | {"attributes": self._attributes[column]}
             for (_, column), fields in zip(rows, zip(*columns, strict=True), strict=True)
         ]
-        return once, points
+        return batch_fields, points
 
     def _try(self, columns: tuple[int, ...]) -> None:
-        """What every rule meets sooner or later: good values, 0, none at all, and one that changed alone."""
+        """Render test batches for the common cases: good values, zeros, bad values and a single changed
+        value.
+        """
         if any(self._layout.points[column].type is ValueType.STRUCTURE for column in columns):
-            return  # only the device knows its parts
+            return  # only the device knows the members of a structure
         samples = tuple(_SAMPLES[point.type] for point in self._layout.points)
         zeros = tuple(_ZEROS[point.type] for point in self._layout.points)
         trials = {
@@ -119,31 +123,33 @@ class TemplatePlan:
             ),
         }
         for column in (columns[0], columns[-1]):
-            one = Batch(layout=self._layout, values=(samples[column],), received_ns=0, columns=(column,))
-            trials[f"{_ALONE} {self._layout.points[column].tag}"] = one
-        for when, batch in trials.items():
+            single_change = Batch(
+                layout=self._layout, values=(samples[column],), received_ns=0, columns=(column,)
+            )
+            trials[f"{_ALONE} {self._layout.points[column].tag}"] = single_change
+        for scenario, batch in trials.items():
             try:
                 self.messages(batch)
             except TemplateError as error:
-                if when.startswith(_ALONE):
+                if scenario.startswith(_ALONE):
                     expected = "a loop over points, or default() for what may not be in a message"
                     error = TemplateError(error.found, expected, line=error.line)
                 elif (undefined := _UNDEFINED.fullmatch(error.found)) is not None:
                     names = self._known_names()
                     expected = f"one of {', '.join(names)}{nearest(undefined[1], names)}"
                     raise _fault(TemplateError(f"the name {undefined[1]!r}", expected)) from None
-                raise _fault(error, when=when) from None
+                raise _fault(error, when=scenario) from None
 
     def _known_names(self) -> list[str]:
-        """What a template can name."""
-        own = ["attributes", *(one.value for one in BY_ROW)]
+        """Return the variable names that the template can use."""
+        specific = ["attributes", *(source.value for source in BY_ROW)]
         if isinstance(self._topics, bytes):
-            own = ["points", "values"]
-        return sorted([*own, *(one.value for one in ONCE), "historical"])
+            specific = ["points", "values"]
+        return sorted([*specific, *(source.value for source in ONCE), "historical"])
 
 
 def _fault(error: TemplateError, *, when: str = "") -> RuleError:
-    where = f" (line {error.line} of the template)" if error.line else ""
+    location = f" (line {error.line} of the template)" if error.line else ""
     return RuleError(
-        [Problem(("template",), " ".join(filter(None, (error.found, when))) + where, error.expected)]
+        [Problem(("template",), " ".join(filter(None, (error.found, when))) + location, error.expected)]
     )

@@ -1,4 +1,4 @@
-"""Rename tables: what a receiver calls a device, a tag or an attribute, where it is not what we call it."""
+"""Rename tables, which map the names of devices, tags and attributes to the names that a receiver uses."""
 
 from __future__ import annotations
 
@@ -12,26 +12,28 @@ from gateway.core.point import Layout, Point
 from gateway.pipeline.translate.faults import RuleError
 
 Renames: TypeAlias = tuple[tuple[str, tuple[tuple[str, str], ...]], ...]
-"""(placeholder, ((name, what it is called there), …))"""
-_LEFT_OUT: Final = "\0"  # in no name: what a rule does not publish clashes with nothing
+"""(placeholder, ((local name, name at the receiver), …))"""
+_LEFT_OUT: Final = "\0"  # suffix that no real name contains, so that unpublished tags cannot cause conflicts
 
 
 def renamed(layout: Layout, columns: Collection[int], renames: Renames) -> Layout:
-    """The same columns under other names; those not in `columns` have names that nothing else has.
+    """Return the layout with the renames applied.
 
-    Raises `RuleError` where two tags would get one name.
+    Columns that are not in `columns` get names that cannot conflict.
+
+    Raises `RuleError` if two tags would get the same name.
     """
     if not renames:
         return layout
     tables = {name: dict(table) for name, table in renames}
     tags = tables.get("tag", {})
     device = tables.get("device", {}).get(layout.device, layout.device)
-    wanted, owners = frozenset(columns), dict[str, str]()
+    selected, owners = frozenset(columns), dict[str, str]()
     problems: list[Problem] = []
     points: list[Point] = []
     for column, point in enumerate(layout.points):
         tag = point.tag + _LEFT_OUT
-        if column in wanted:
+        if column in selected:
             tag = tags.get(point.tag, point.tag)
             first = owners.setdefault(tag, point.name)
             if first != point.name:
@@ -50,13 +52,13 @@ def renamed(layout: Layout, columns: Collection[int], renames: Renames) -> Layou
 
 
 def same_name(tag: str, key: str, first: str, second: str) -> Problem:
-    """Two tags of one device would be one to the receiver."""
-    found = f"the name {tag!r} for {first} and for {second}"
-    return Problem(("rename", "tag", key), found, "a name of its own for each tag of a device")
+    """Return the problem for two tags of one device that would have the same name at the receiver."""
+    conflict = f"the name {tag!r} for {first} and for {second}"
+    return Problem(("rename", "tag", key), conflict, "a name of its own for each tag of a device")
 
 
 def called(renames: Renames, name: str, value: str) -> str:
-    """What one name is called there."""
+    """Return the receiver's name for `value`, using the rename table `name`."""
     return _called({table: dict(pairs) for table, pairs in renames}, name, value)
 
 

@@ -1,4 +1,4 @@
-"""One `publish:` rule as plain data, and every fault that shows before a point is looked at."""
+"""A `publish:` rule as plain data, and the validation that needs no points."""
 
 from __future__ import annotations
 
@@ -27,31 +27,35 @@ DEFAULT_FIELDS = (
 
 
 INFLUX_FIELDS = (("v", "value"), ("q", "quality"), ("ts", "time_origin"))
-INFLUX_TAGS = ("device", "tag", "unit", "site", "gateway", "quality")  # what a tag of a line can say
+# allowed sources for line protocol tags
+INFLUX_TAGS = ("device", "tag", "unit", "site", "gateway", "quality")
 SENML_SOURCES = ("value", "quality", "time_origin")
 _OF_ONE_TAG = ("tag", "unit", "quality")
 
 
 class RuleSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """What to publish, where and how. A topic with {tag} has a message per value, else one per batch."""
+    """A publish rule: points, topic and format.
+
+    A topic with {tag} gets a message per value, otherwise per batch.
+    """
 
     match: tuple[str, ...] = ("*/*",)
     topic: str
     format: Format = Format.JSON
-    fields: tuple[tuple[str, str], ...] = DEFAULT_FIELDS  # (name, source) in the order of the payload
+    fields: tuple[tuple[str, str], ...] = DEFAULT_FIELDS  # (name, source) in payload order
     time: TimeUnit = TimeUnit.MS
-    measurement: str = "{device}"  # of influx: a template like the topic
-    tags: tuple[tuple[str, str], ...] = ()  # of influx: (name, source) besides fields
-    nest: bool = False  # tags by path: `motor.speed` is {"motor": {"speed": …}}
-    binary: str = ""  # of raw: one of `binary.FORMS`; "": text
-    base_name: str = "{gateway}/{device}/"  # of senml
-    template: str = ""  # of template
+    measurement: str = "{device}"  # influx only: a template like the topic
+    tags: tuple[tuple[str, str], ...] = ()  # influx only: (name, source) of the line's tags
+    nest: bool = False  # nest by tag name: `motor.speed` is {"motor": {"speed": …}}
+    binary: str = ""  # raw only: one of `binary.FORMS`, or empty for text
+    base_name: str = "{gateway}/{device}/"  # senml only
+    template: str = ""  # template format only
     where: Attributes = ()
     rename: Renames = ()
 
     @property
     def tells_device(self) -> bool:
-        """Whether each message says which device it is about, so that devices may share a topic."""
+        """Whether each message identifies its device, so that devices may share a topic."""
         if self.format is Format.INFLUX:
             return "{device}" in self.measurement or "device" in dict(self.tags).values()
         if self.format in SENML:
@@ -62,12 +66,12 @@ class RuleSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_per_tag(self) -> bool:
-        """Whether each tag has a topic of its own."""
+        """Whether each tag has its own topic."""
         return "{tag}" in self.topic
 
 
 def check_rule(rule: RuleSpec, *, attributes: Collection[str] = ()) -> list[Problem]:
-    """Every fault in a rule that shows without a point; `attributes` are further placeholders."""
+    """Return the problems in a rule that can be detected without points. `attributes` are extra placeholders."""
     problems = check_match(rule.match) + check_topic(rule.topic, attributes=attributes)
     if rule.format is Format.RAW:
         if not rule.is_per_tag:
@@ -90,10 +94,10 @@ def check_rule(rule: RuleSpec, *, attributes: Collection[str] = ()) -> list[Prob
 
 
 def sources_of(rule: RuleSpec) -> tuple[tuple[str, Source], ...]:
-    """Fields with their sources; `part` is added where `seq` is there without it.
+    """Return the fields with their sources, adding `part` if the rule has `seq` without it.
 
-    Two messages of one batch on one topic have the same epoch and seq: without `part` a receiver that drops
-    duplicates by those would drop the second.
+    Two messages from one batch on one topic have the same epoch and seq. Without `part`, a receiver that
+    deduplicates by those would drop the second.
     """
     fields = tuple((name, Source(source)) for name, source in rule.fields)
     sources = {source for _, source in fields}
@@ -103,12 +107,12 @@ def sources_of(rule: RuleSpec) -> tuple[tuple[str, Source], ...]:
 
 
 def default_fields(form: Format) -> tuple[tuple[str, str], ...]:
-    """The fields of a payload where the rule names none."""
+    """Return the payload fields for a rule that specifies none."""
     return INFLUX_FIELDS if form is Format.INFLUX or form in SENML else DEFAULT_FIELDS
 
 
 def default_time(form: Format) -> TimeUnit:
-    """How times are written where the rule does not say: servers take line protocol to be in ns."""
+    """Return the time unit for a rule that specifies none. Servers assume nanoseconds in line protocol."""
     return TimeUnit.NS if form is Format.INFLUX else TimeUnit.MS
 
 
@@ -160,11 +164,11 @@ def _check_influx(rule: RuleSpec, attributes: Collection[str]) -> list[Problem]:
 
 def _check_fields(rule: RuleSpec) -> list[Problem]:
     problems: list[Problem] = []
-    known = [source.value for source in Source]
+    valid_sources = [source.value for source in Source]
     seen: set[str] = set()
     for name, source in rule.fields:
-        if source not in known:
-            expected = f"one of {', '.join(known)}{nearest(source, known)}"
+        if source not in valid_sources:
+            expected = f"one of {', '.join(valid_sources)}{nearest(source, valid_sources)}"
             problems.append(Problem(("fields", name), f"unknown source {source!r}", expected))
         if name in seen:
             problems.append(Problem(("fields", name), "the name twice", "each name once"))

@@ -1,4 +1,4 @@
-"""The words of SenML (RFC 8428) in JSON (§5) and CBOR (§6), and a record read as a command (§4.9)."""
+"""SenML (RFC 8428) names and values for JSON (§5) and CBOR (§6), and parsing of a record as a command (§4.9)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from gateway.pipeline.translate.command_value import Refused, described, shown
 from gateway.pipeline.translate.payload import encode
 
 VERSION: Final = 10
-ABSOLUTE_S: Final = 2**28  # §4.5.3: below it a time is relative to "now"
+ABSOLUTE_S: Final = 2**28  # §4.5.3: smaller times are relative to "now"
 NAME: Final = re.compile(r"[A-Za-z0-9][-A-Za-z0-9:./_]*")  # §4.5.1
 NAME_EXPECTED: Final = "letters A to Z, digits and - : . / _ alone, as SenML wants (see rename)"
 LABELS: Final = {  # §6, table 4
@@ -21,7 +21,7 @@ LABELS: Final = {  # §6, table 4
     "n": 0, "u": 1, "v": 2, "vs": 3, "vb": 4, "s": 5, "t": 6, "ut": 7, "vd": 8,
 }  # fmt: skip
 _OF_LABEL: Final = {number: label for label, number in LABELS.items()}
-_REGISTERED: Final = frozenset(  # §12.1; without "%", which there is a ratio: 0.5 for one half
+_REGISTERED: Final = frozenset(  # §12.1, without "%", which SenML defines as a ratio (0.5 is one half)
     {
         "m", "kg", "g", "s", "A", "K", "cd", "mol", "Hz", "rad", "sr", "N", "Pa", "J", "W", "C", "V", "F",
         "Ohm", "S", "Wb", "T", "H", "Cel", "lm", "lx", "Bq", "Gy", "Sv", "kat", "m2", "m3", "l", "m/s",
@@ -38,13 +38,13 @@ _KNOWN: Final = frozenset({*LABELS, "id", "ttl"})
 
 
 def unit_of(unit: str) -> str:
-    """What a unit is called in the registry; empty where it has none: `u` may be nothing else."""
+    """Return the registered SenML name of a unit, or an empty string. `u` allows only registered units."""
     unit = _CALLED.get(unit, unit)
     return unit if unit in _REGISTERED else ""
 
 
 def value_field(value: Value) -> tuple[str, Any]:
-    """Label and content of a value that is there, as JSON has them."""
+    """Return the SenML label and JSON content for a value that is not None."""
     if isinstance(value, bool):
         return "vb", value
     if isinstance(value, str):
@@ -57,7 +57,7 @@ def value_field(value: Value) -> tuple[str, Any]:
 
 
 def read_octets(text: str) -> bytes:
-    """What `vd` means in JSON: base64 of the URL alphabet without padding. Raises `Refused`."""
+    """Decode a JSON `vd` value, which is URL-safe base64 without padding. Raises `Refused`."""
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
     except (binascii.Error, ValueError):
@@ -65,24 +65,27 @@ def read_octets(text: str) -> bytes:
 
 
 def read_command(records: Any) -> dict[str, Any]:
-    """One record as the fields of a command: v, and n, t (ms), id, ttl where they are there.
+    """Convert a pack with one record to command fields: v and, if present, n, t (ms), id and ttl.
 
     Raises `Refused`.
     """
     if not isinstance(records, list) or len(records) != 1 or not isinstance(records[0], dict):
-        found = f"{len(records)} records" if isinstance(records, list) else described(records)
-        raise Refused(f"found {found}, expected a list of one SenML record")
+        description = f"{len(records)} records" if isinstance(records, list) else described(records)
+        raise Refused(f"found {description}, expected a list of one SenML record")
     record: dict[Any, Any] = {
-        _OF_LABEL.get(name, name) if type(name) is int else name: one for name, one in records[0].items()
+        _OF_LABEL.get(name, name) if type(name) is int else name: content
+        for name, content in records[0].items()
     }
     if len(record) != len(records[0]):
         raise Refused("found a name twice, expected each name once")
     _check_labels(record)
-    given = [label for label in _VALUES if label in record]
-    if len(given) != 1:
-        raise Refused(f"found {' and '.join(given) or 'no value'}, expected one of {', '.join(_VALUES)}")
+    value_labels = [label for label in _VALUES if label in record]
+    if len(value_labels) != 1:
+        raise Refused(
+            f"found {' and '.join(value_labels) or 'no value'}, expected one of {', '.join(_VALUES)}"
+        )
     fields: dict[str, Any] = {name: record[name] for name in ("id", "ttl") if name in record}
-    fields["v"] = _value(given[0], record)
+    fields["v"] = _value(value_labels[0], record)
     if name := _text(record, "bn") + _text(record, "n"):
         fields["n"] = name
     if time_s := _number(record, "bt") + _number(record, "t"):
@@ -93,7 +96,7 @@ def read_command(records: Any) -> dict[str, Any]:
 
 
 def _check_labels(record: Mapping[Any, Any]) -> None:
-    """§4.4: what is not known is ignored, unless it says that it must not be."""
+    """Reject unsupported versions, sums and unknown must-understand labels. Others are ignored (§4.4)."""
     for name in record:
         if not isinstance(name, str) or (name.endswith("_") and name not in _KNOWN):
             raise Refused(f"found {described(name)}, expected fields of SenML")
@@ -106,26 +109,26 @@ def _check_labels(record: Mapping[Any, Any]) -> None:
 
 
 def _value(label: str, record: Mapping[str, Any]) -> Any:
-    found = record[label]
+    content = record[label]
     if label == "v":
         return _number(record, "v") + _number(record, "bv") if "bv" in record else _number(record, "v")
-    if label == "vd" and isinstance(found, str):
-        return read_octets(found)
+    if label == "vd" and isinstance(content, str):
+        return read_octets(content)
     kind: type = {"vs": str, "vb": bool, "vd": bytes}[label]
-    if not isinstance(found, kind):
-        raise Refused(f"found {described(found)} as {label}, expected {kind.__name__}")
-    return found
+    if not isinstance(content, kind):
+        raise Refused(f"found {described(content)} as {label}, expected {kind.__name__}")
+    return content
 
 
 def _number(record: Mapping[str, Any], label: str) -> Any:
-    found = record.get(label, 0)
-    if isinstance(found, bool) or not isinstance(found, int | float):
-        raise Refused(f"found {described(found)} as {label}, expected a number")
-    return found
+    content = record.get(label, 0)
+    if isinstance(content, bool) or not isinstance(content, int | float):
+        raise Refused(f"found {described(content)} as {label}, expected a number")
+    return content
 
 
 def _text(record: Mapping[str, Any], label: str) -> str:
-    found = record.get(label, "")
-    if not isinstance(found, str):
-        raise Refused(f"found {described(found)} as {label}, expected a text")
-    return found
+    content = record.get(label, "")
+    if not isinstance(content, str):
+        raise Refused(f"found {described(content)} as {label}, expected a text")
+    return content

@@ -1,4 +1,4 @@
-"""What maps make of a text at a place: {PID-8 | sex}, {PID-7 | date}, {OBX-5 | number?}."""
+"""Conversion steps that maps apply to a field's text: {PID-8 | sex}, {PID-7 | date}, {OBX-5 | number?}."""
 
 from __future__ import annotations
 
@@ -13,23 +13,25 @@ from gateway.core.document import ABSENT, Absent, Conversion, Leaf
 ANY: Final = "*"
 NUMBER: Final = re.compile(r"[+-]?(\d{1,40}(\.\d{0,40})?|\.\d{1,40})", re.ASCII)
 ZERO_TIME: Final = re.compile(r"0{4,}(\.0+)?([+-]\d{4})?")  # what senders write for an unknown time
-_DIGITS_MAX: Final = 40  # on each side of the point, as in NUMBER
+_DIGITS_MAX: Final = 40  # on each side of the decimal point, as in NUMBER
 _UNRESERVED: Final = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
 _NOT_IN_TOPIC: Final = re.compile(r"[+#\x00-\x1f\x7f-\x9f]|^/|//")
 _COMPOUND_UNIT: Final = re.compile(r"[/·⋅\u00d7]|[.*](?!\d)|(?<!\d)[.*]")
 _REFERENCE: Final = re.compile(r"(?:^|/)([A-Z][A-Za-z]+)(?:/[^/?]+(?:/_history/[^/]+)?$|\?)")
-_MAY_FAIL: Final = "?"  # behind a step: what does not fit is left out, and the document is not refused
+# suffix of a step: omit a value that cannot be converted instead of rejecting the document
+_MAY_FAIL: Final = "?"
 
 Tables: TypeAlias = Mapping[str, Mapping[str, Any] | Sequence[str]]
-"""Name → code → what is written of it. One `*` in a code stands for any text, {*} for that text.
+"""Table name → code → output value. One `*` in a code matches any text, which {*} inserts in the output.
 
-A list has codes that are written as they are."""
+A list contains codes that pass through unchanged.
+"""
 Step: TypeAlias = Callable[[Any], Any]
-"""Raises ValueError with what was expected."""
+"""A conversion step. It raises ValueError with a description of the expected input."""
 
 
 def plain_text(value: Any) -> str:
-    """As text; nothing for what is absent or deleted."""
+    """Return a value as text, or an empty string if it is absent or deleted."""
     if value is ABSENT or value is None:
         return ""
     if isinstance(value, Decimal) and abs(value.adjusted()) < _DIGITS_MAX:
@@ -38,7 +40,7 @@ def plain_text(value: Any) -> str:
 
 
 def number_of(text: Leaf) -> Leaf:
-    """A number with all its digits. Raises ValueError."""
+    """Parse a number without losing digits. Raises ValueError."""
     if isinstance(text, int | Decimal):
         return text
     stripped = str(text).strip()
@@ -48,10 +50,10 @@ def number_of(text: Leaf) -> Leaf:
 
 
 def _positive(text: str) -> Leaf | Absent:
-    found = _whole(text)
-    if not isinstance(found, int) or found < 1:
+    number = _whole(text)
+    if not isinstance(number, int) or number < 1:
         raise ValueError("expected a whole number from 1 on")
-    return found
+    return number
 
 
 def _boolean(text: str) -> Leaf | Absent:
@@ -61,8 +63,8 @@ def _boolean(text: str) -> Leaf | Absent:
 
 
 def percent_encoded(text: str) -> str:
-    """As a part of an address (RFC 3986, 2.1)."""
-    return "".join(chr(one) if chr(one) in _UNRESERVED else f"%{one:02X}" for one in text.encode())
+    """Percent-encode a text for use in a URL (RFC 3986 §2.1)."""
+    return "".join(chr(byte) if chr(byte) in _UNRESERVED else f"%{byte:02X}" for byte in text.encode())
 
 
 def _topic_level(text: str) -> str:
@@ -84,10 +86,10 @@ def _target_type(reference: str) -> Leaf | Absent:
 
 
 def _whole(text: str) -> Leaf | Absent:
-    found = number_of(text)
-    if not isinstance(found, int | Decimal) or found != int(found):
+    number = number_of(text)
+    if not isinstance(number, int | Decimal) or number != int(number):
         raise ValueError("expected a whole number")
-    return int(found)
+    return int(number)
 
 
 CONVERSIONS: Final[Mapping[str, Conversion]] = MappingProxyType(
@@ -99,18 +101,18 @@ CONVERSIONS: Final[Mapping[str, Conversion]] = MappingProxyType(
         "text": str,
         "lower": str.lower,
         "upper": str.upper,
-        "words": lambda text: " ".join(text.split()) or ABSENT,  # blanks at the ends are gone
-        "url": percent_encoded,  # as a part of an address
+        "words": lambda text: " ".join(text.split()) or ABSENT,  # collapses and strips whitespace
+        "url": percent_encoded,  # percent-encodes for a URL
         "topic": _topic_level,
         "divisor": _divisor,
         "target-type": _target_type,
     }
 )
-"""Those that every type of document has."""
+"""The conversions that are available for every document type."""
 
 
 def compile_step(name: str, tables: Tables, conversions: Mapping[str, Conversion]) -> Step | None:
-    """A table or a conversion; None where there is none of this name."""
+    """Return the step for the named table or conversion, or None if the name is unknown."""
     bare = name.removesuffix(_MAY_FAIL)
     if bare in tables:
         step = _table(tables[bare])
@@ -135,18 +137,18 @@ def _lenient(step: Step) -> Step:
 def _table(table: Mapping[str, Any] | Sequence[str]) -> Step:
     if not isinstance(table, Mapping):
         table = {str(code): code for code in table}
-    exact = {code: one for code, one in table.items() if ANY not in code}
-    patterns = [(*code.split(ANY, 1), one) for code, one in table.items() if ANY in code]
+    exact = {code: output for code, output in table.items() if ANY not in code}
+    patterns = [(*code.split(ANY, 1), output) for code, output in table.items() if ANY in code]
 
     def look_up(value: Any) -> Any:
         text = plain_text(value)
         if text in exact:
-            found = exact[text]
-            return ABSENT if found is None else found
-        for start, end, one in patterns:
+            output = exact[text]
+            return ABSENT if output is None else output
+        for start, end, template in patterns:
             if len(text) >= len(start) + len(end) and text.startswith(start) and text.endswith(end):
                 rest = text[len(start) : len(text) - len(end)]
-                return ABSENT if one is None else _with(one, rest)
+                return ABSENT if template is None else _with(template, rest)
         raise ValueError(f"expected one of {', '.join(exact)}")
 
     return look_up
@@ -156,5 +158,5 @@ def _with(template: Any, rest: str) -> Any:
     if isinstance(template, str):
         return template.replace("{*}", rest)
     if isinstance(template, Mapping):
-        return {key: _with(one, rest) for key, one in template.items()}
+        return {key: _with(item, rest) for key, item in template.items()}
     return template

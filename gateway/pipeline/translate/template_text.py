@@ -1,7 +1,8 @@
-"""Templates of payloads: Jinja's language without what could run long, grow without end or look around.
+"""Payload templates: a sandboxed subset of Jinja with bounded run time and output size.
 
-What a template may do is a list of words, so that its work is bounded by its own length times the values of a
-batch: no loop in a loop, no calls, no assignments, no arithmetic on texts. What it reads are plain mappings.
+The allowed constructs are on an allowlist, so the cost is bounded by the template's length times the number
+of values in a batch. There are no nested loops, calls, assignments or arithmetic on strings. Templates read
+only plain mappings.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from jinja2 import Environment, nodes
 
 # Limit (Configuration): Characters in a payload template.
-# Beyond: The configuration is refused.
+# Beyond: The configuration is rejected.
 TEMPLATE_CHARACTERS_MAX: Final = 16_384
 # Limit (Configuration): Characters that a payload template produces.
 # Beyond: Rendering fails with an error.
@@ -42,7 +43,7 @@ _OF_LOOP: Final = frozenset({"index", "index0", "first", "last", "length"})
 
 
 class TemplateError(ValueError):
-    """A template that cannot be used, or that fails for some values; `line` counts from 1."""
+    """A template is invalid or fails for some values. `line` counts from 1."""
 
     def __init__(self, found: str, expected: str, *, line: int = 0) -> None:
         self.found = found
@@ -52,7 +53,10 @@ class TemplateError(ValueError):
 
 
 def compile_text(text: str) -> Callable[[Mapping[str, Any]], bytes]:
-    """A function from names to the text they make. Raises `TemplateError`, and so does the function."""
+    """Compile a template to a function that renders it from a mapping of variables.
+
+    Both raise `TemplateError`.
+    """
     from jinja2 import TemplateSyntaxError
 
     if len(text) > TEMPLATE_CHARACTERS_MAX:
@@ -68,25 +72,25 @@ def compile_text(text: str) -> Callable[[Mapping[str, Any]], bytes]:
         raise TemplateError("a template nested too deeply", "a flatter one") from None
 
     def write(names: Mapping[str, Any]) -> bytes:
-        pieces: list[str] = []
+        chunks: list[str] = []
         length = 0
         try:
-            for piece in template.root_render_func(template.new_context(dict(names))):
-                pieces.append(piece)
-                length += len(piece)
+            for chunk in template.root_render_func(template.new_context(dict(names))):
+                chunks.append(chunk)
+                length += len(chunk)
                 if length > OUTPUT_CHARACTERS_MAX:
                     raise TemplateError("a text without end", f"at most {OUTPUT_CHARACTERS_MAX} characters")
-            return "".join(pieces).encode()
+            return "".join(chunks).encode()
         except TemplateError:
             raise
-        except Exception as error:  # noqa: BLE001 - whatever an operator does with values that do not suit it
+        except Exception as error:  # noqa: BLE001 - operators can raise anything for unsuitable values
             raise TemplateError(str(error) or type(error).__name__, "a template for all values") from None
 
     return write
 
 
 def _check(node: nodes.Node, *, is_in_loop: bool) -> None:
-    """Raise where something is not on the lists."""
+    """Raise `TemplateError` if the tree uses a construct, filter or test that is not allowed."""
     kind = type(node).__name__
     if kind not in NODES:
         raise TemplateError(f"{kind.lower()} in a template", "values, filters, if and for", line=node.lineno)
@@ -96,11 +100,11 @@ def _check(node: nodes.Node, *, is_in_loop: bool) -> None:
         if is_in_loop or getattr(node, "recursive", False):
             raise TemplateError("a loop in a loop", "one loop at a time", line=node.lineno)
         is_in_loop = True
-    for word, known in (("Filter", FILTERS), ("Test", TESTS)):
+    for node_kind, allowed in (("Filter", FILTERS), ("Test", TESTS)):
         name = getattr(node, "name", "")
-        if kind == word and name not in known:
+        if kind == node_kind and name not in allowed:
             raise TemplateError(
-                f"the {word.lower()} {name!r}", f"one of {', '.join(known)}", line=node.lineno
+                f"the {node_kind.lower()} {name!r}", f"one of {', '.join(allowed)}", line=node.lineno
             )
     for child in node.iter_child_nodes():
         _check(child, is_in_loop=is_in_loop)
@@ -108,13 +112,15 @@ def _check(node: nodes.Node, *, is_in_loop: bool) -> None:
 
 @functools.cache
 def _environment() -> Environment:
-    """Jinja is loaded where a rule has a template."""
+    """Return the sandboxed environment. Jinja is imported only if a rule has a template."""
     from jinja2 import StrictUndefined
     from jinja2.runtime import LoopContext
     from jinja2.sandbox import ImmutableSandboxedEnvironment
 
     class Closed(ImmutableSandboxedEnvironment):
-        """Reads names of mappings and of `loop`, nothing else: no attribute of an object is a value."""
+        """A sandbox that exposes only items of mappings and sequences and fields of `loop`, never other
+        attributes.
+        """
 
         intercepted_binops = _ARITHMETIC
 
@@ -133,10 +139,10 @@ def _environment() -> Environment:
         def call_binop(self, context: Any, operator: str, left: Any, right: Any) -> Any:
             if not isinstance(left, int | float) or not isinstance(right, int | float):
                 raise TypeError(f"{_named(left)} {operator} {_named(right)}: arithmetic is for numbers")
-            found = super().call_binop(context, operator, left, right)
-            if isinstance(found, int) and found.bit_length() > INTEGER_BITS_MAX:
-                raise OverflowError(f"a whole number of {found.bit_length()} bits")
-            return found
+            result = super().call_binop(context, operator, left, right)
+            if isinstance(result, int) and result.bit_length() > INTEGER_BITS_MAX:
+                raise OverflowError(f"a whole number of {result.bit_length()} bits")
+            return result
 
     environment = Closed(
         undefined=StrictUndefined, finalize=_finalize, autoescape=False, keep_trailing_newline=True
@@ -151,7 +157,7 @@ def _environment() -> Environment:
 
 
 def _finalize(value: Any) -> Any:
-    """Values as `raw` writes them; what is none is nothing, as there."""
+    """Format an output value as the `raw` format does. None becomes an empty string."""
     if value is None:
         return ""
     return _json(value) if isinstance(value, bool | float | bytes | list | tuple | dict) else value

@@ -17,14 +17,14 @@ def is_later(first: str, second: str) -> bool:
 
     Unless both have an hour and a zone, only the parts of the date that both have are compared.
     """
-    one, other = _TIME.fullmatch(first), _TIME.fullmatch(second)
-    if one is None or other is None:
+    match, other = _TIME.fullmatch(first), _TIME.fullmatch(second)
+    if match is None or other is None:
         return False
-    instant, other_instant = _instant(one), _instant(other)
+    instant, other_instant = _instant(match), _instant(other)
     if instant and other_instant:
         return instant > other_instant
-    common = [number for number in (1, 2, 3) if one[number] and other[number]]
-    return [one[number] for number in common] > [other[number] for number in common]
+    common = [number for number in (1, 2, 3) if match[number] and other[number]]
+    return [match[number] for number in common] > [other[number] for number in common]
 
 
 def _instant(time: re.Match[str]) -> datetime | None:

@@ -1,6 +1,6 @@
-"""Topic templates: `plant/{site}/{device}/{tag}`, compiled to the final bytes of each point.
+"""Topic templates such as `plant/{site}/{device}/{tag}`, compiled to the encoded topic of each point.
 
-Names and filters obey MQTT 5.0 §4.7 and §1.5.4 (3.1.1 has the same clauses).
+Names and filters follow MQTT 5.0 §4.7 and §1.5.4 (3.1.1 has the same clauses).
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from gateway.pipeline.translate.faults import RuleError, nearest
 
 TOPIC_BYTES_MAX: Final = 65_535  # MQTT 5.0 §1.5.4: the length of a string is a two byte integer
 PLACEHOLDERS: Final = ("site", "gateway", "device", "tag", "link", "template", "unit", "scan", "group")
-IDENTITY: Final = ("device", "tag")  # one level each, so that a topic can be read backward
+IDENTITY: Final = ("device", "tag")  # limited to one level each, so that they can be parsed from a topic
 SINGLE_LEVEL: Final = "+"
 _PIECE: Final = re.compile(r"\{([^{}]*)\}|([{}])")
 _ILLEGAL: Final = {"+": "the wildcard '+'", "#": "the wildcard '#'", "\0": "a NUL character"}
 
 
 class TopicTemplate:
-    """A parsed template. `names` are its placeholders in order, each once."""
+    """A parsed topic template. `names` lists its distinct placeholders in order."""
 
     __slots__ = ("_pieces", "names", "text")
 
     def __init__(self, text: str, *, attributes: Collection[str] = ()) -> None:
-        """Parse; `attributes` are names allowed besides PLACEHOLDERS. Raises `RuleError`."""
+        """Parse a template. `attributes` are allowed in addition to PLACEHOLDERS. Raises `RuleError`."""
         if problems := check_topic(text, attributes=attributes):
             raise RuleError(problems)
         self.text: Final = text
@@ -37,19 +37,19 @@ class TopicTemplate:
 
     @property
     def has_tag(self) -> bool:
-        """Whether each tag has a topic of its own."""
+        """Whether each tag has its own topic."""
         return "tag" in self.names
 
     def render(self, values: Mapping[str, str]) -> bytes:
-        """The topic as UTF-8. Raises `RuleError` where a value is missing or cannot stand in a topic."""
+        """Return the topic as UTF-8. Raises `RuleError` if a value is missing or not allowed in a topic."""
         problems = [
             Problem(
                 ("topic",),
-                f"{{{name}}} = {values[name]!r} with {fault}",
+                f"{{{name}}} = {values[name]!r} with {reason}",
                 "a name that MQTT allows in a topic",
             )
             for name in self.names
-            if name in values and (fault := _fault_of_name(name, values[name]))
+            if name in values and (reason := _fault_of_name(name, values[name]))
         ]
         problems += [
             Problem(
@@ -62,58 +62,60 @@ class TopicTemplate:
             raise RuleError(problems)
         text = self._fill(values.__getitem__)
         encoded = text.encode()
-        if fault := _fault_of_topic(text, encoded):
+        if reason := _fault_of_topic(text, encoded):
             raise RuleError(
-                [Problem(("topic",), f"{self.text!r} for {_owner(values)}: {fault}", "an MQTT topic name")]
+                [Problem(("topic",), f"{self.text!r} for {_owner(values)}: {reason}", "an MQTT topic name")]
             )
         return encoded
 
     def filter(self, constants: Mapping[str, str]) -> str:
-        """The subscription that covers every topic of this template: a level that varies becomes `+`."""
-        wild = "\0"  # cannot stand in a topic, so it marks what varies
+        """Return the topic filter that covers every topic of this template. Variable levels become `+`."""
+        wild = "\0"  # never occurs in a topic, so it can mark the variable parts
         text = self._fill(lambda name: constants.get(name, wild))
         return "/".join(SINGLE_LEVEL if wild in level else level for level in text.split("/"))
 
     def pattern(self, constants: Mapping[str, str]) -> re.Pattern[str]:
-        """Finds what varies in a topic of this template: a named group for each placeholder not constant."""
+        """Return a regular expression for this template's topics, with a named group for each variable
+        placeholder.
+        """
         seen: set[str] = set()
         expressions: list[str] = []
-        for position, piece in enumerate(self._pieces):
-            if position % 2 == 0 or piece in constants:
-                expressions.append(re.escape(constants[piece] if position % 2 else piece))
-            elif piece in seen:
-                expressions.append(f"(?P={piece})")
+        for position, segment in enumerate(self._pieces):
+            if position % 2 == 0 or segment in constants:
+                expressions.append(re.escape(constants[segment] if position % 2 else segment))
+            elif segment in seen:
+                expressions.append(f"(?P={segment})")
             else:
-                seen.add(piece)
-                expressions.append(f"(?P<{piece}>[^/]+)" if piece in IDENTITY else f"(?P<{piece}>.+)")
+                seen.add(segment)
+                expressions.append(f"(?P<{segment}>[^/]+)" if segment in IDENTITY else f"(?P<{segment}>.+)")
         return re.compile("".join(expressions))
 
     def _fill(self, value_of: Callable[[str], str]) -> str:
         return "".join(
-            value_of(piece) if position % 2 else piece for position, piece in enumerate(self._pieces)
+            value_of(segment) if position % 2 else segment for position, segment in enumerate(self._pieces)
         )
 
 
 def check_topic(text: str, *, attributes: Collection[str] = ()) -> list[Problem]:
-    """Every fault in a template that shows without a point, each at ("topic",)."""
-    known = (*PLACEHOLDERS, *attributes)
+    """Return the problems in a template that can be detected without points, each with the path ("topic",)."""
+    allowed = (*PLACEHOLDERS, *attributes)
     problems: list[Problem] = []
-    for piece in _PIECE.finditer(text):
-        if piece[2]:
+    for match in _PIECE.finditer(text):
+        if match[2]:
             problems.append(
-                Problem(("topic",), f"{piece[2]!r} alone at character {piece.start() + 1}", "{name}")
+                Problem(("topic",), f"{match[2]!r} alone at character {match.start() + 1}", "{name}")
             )
-        elif piece[1] not in known:
-            expected = f"one of {', '.join(f'{{{name}}}' for name in known)}{nearest(piece[1], known)}"
-            problems.append(Problem(("topic",), f"unknown placeholder {{{piece[1]}}}", expected))
+        elif match[1] not in allowed:
+            expected = f"one of {', '.join(f'{{{name}}}' for name in allowed)}{nearest(match[1], allowed)}"
+            problems.append(Problem(("topic",), f"unknown placeholder {{{match[1]}}}", expected))
     literal = _PIECE.sub("x", text)
-    if fault := _fault_of_topic(literal, literal.encode(errors="replace")):
-        problems.append(Problem(("topic",), f"{text!r}: {fault}", "an MQTT topic name"))
+    if reason := _fault_of_topic(literal, literal.encode(errors="replace")):
+        problems.append(Problem(("topic",), f"{text!r}: {reason}", "an MQTT topic name"))
     return problems
 
 
 def names_of(layout: Layout, point: Point | None, *, gateway: str, site: str) -> dict[str, str]:
-    """What placeholders stand for. `unit` is the device's address on its link, not the engineering unit."""
+    """Return the placeholder values. `unit` is the device's address on its link, not the engineering unit."""
     names = {
         **layout.attributes,
         "gateway": gateway,
@@ -129,9 +131,16 @@ def names_of(layout: Layout, point: Point | None, *, gateway: str, site: str) ->
 
 
 def fill(text: str, values: Mapping[str, str], *, key: str) -> str:
-    """A template that is no topic. Raises `RuleError`, at (key,), where a placeholder stands for nothing."""
+    """Fill in a template that is not a topic.
+
+    Raises `RuleError` with the path (key,) for an unknown placeholder.
+    """
     problems = [
-        Problem((key,), f"{{{name}}} in {text!r}", f"one of {', '.join(f'{{{one}}}' for one in values)}")
+        Problem(
+            (key,),
+            f"{{{name}}} in {text!r}",
+            f"one of {', '.join(f'{{{placeholder}}}' for placeholder in values)}",
+        )
         for name in re.findall(r"\{([^{}]*)\}", text)
         if name not in values
     ]
@@ -141,7 +150,7 @@ def fill(text: str, values: Mapping[str, str], *, key: str) -> str:
 
 
 def attribute_names(layout: Layout) -> frozenset[str]:
-    """Every attribute that a point of the layout has."""
+    """Return the names of all attributes that any point of the layout has."""
     return frozenset(layout.attributes).union(name for point in layout.points for name, _ in point.attributes)
 
 
@@ -160,7 +169,8 @@ def _fault_of_name(name: str, value: str) -> str:
 def _fault_of_topic(text: str, encoded: bytes) -> str:
     if not text:
         return "it is empty"
-    if "" in text.split("/")[1:-1] or text == "/":  # a first and a last one are common: Azure IoT Hub has one
+    # an empty first or last level is common, as in Azure IoT Hub
+    if "" in text.split("/")[1:-1] or text == "/":
         return "it has an empty level"
     if len(encoded) > TOPIC_BYTES_MAX:
         return f"it has {len(encoded)} bytes, {TOPIC_BYTES_MAX} are allowed"
@@ -169,9 +179,9 @@ def _fault_of_topic(text: str, encoded: bytes) -> str:
 
 def _fault_of_characters(text: str) -> str:
     for character in text:
-        if fault := _ILLEGAL.get(character):
-            return fault
-        # MQTT 5.0 §1.5.4: a receiver may close the connection on control characters, must on surrogates.
+        if reason := _ILLEGAL.get(character):
+            return reason
+        # MQTT 5.0 §1.5.4: a receiver may close the connection on control characters, and must on surrogates.
         if character < " " or "\x7f" <= character <= "\x9f" or "\ud800" <= character <= "\udfff":
             return f"the character U+{ord(character):04X}"
     return ""

@@ -1,4 +1,4 @@
-"""The entry of this room: a map, compiled once: batches to messages, and messages back to commands."""
+"""The package's entry point: a compiled map that converts batches to messages and messages to commands."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from gateway.pipeline.translate.rule import RuleSpec
 
 
 class TranslationMap(msgspec.Struct, frozen=True, kw_only=True):
-    """What is published of points, what is taken as a command for them, or both."""
+    """A publish rule, a command rule, or both, with the names of the gateway and site."""
 
     gateway: str
     site: str
@@ -34,40 +34,40 @@ class TranslationMap(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Translator:
-    """Both ways of one map. Pure: the same batch gives the same bytes, whenever it is asked."""
+    """Translates in both directions for one map. The same batch always gives the same bytes."""
 
     __slots__ = ("_plans", "commands", "map")
 
     def __init__(self, translation: TranslationMap, commands: CommandMap | None) -> None:
         self.map: Final = translation
-        self.commands: Final = commands  # None where the map has none
+        self.commands: Final = commands  # None if the map has no commands
         self._plans: dict[Layout, Plan | None] = {}
 
     def forward(self, batch: Batch, *, historical: bool = False) -> list[Message]:
-        """(topic, payload) of each message, in order; see `Plan.messages`."""
+        """Return the (topic, payload) of each message, in order. See `Plan.messages`."""
         plan = self.plan(batch.layout)
         return [] if plan is None else plan.messages(batch, historical=historical)
 
     def backward(self, topic: bytes, payload: bytes) -> ParsedCommand | Refusal:
-        """What a message asks for, or why it is none. Never raises, whatever the bytes."""
+        """Parse a message as a command, or return the reason for rejecting it. Never raises."""
         if self.commands is None:
             return Refusal(reason="nothing here takes commands", target=topic.decode(errors="replace"))
         return self.commands.backward(topic, payload)
 
     @property
     def filters(self) -> tuple[str, ...]:
-        """What to subscribe to for `backward`."""
+        """The topic filters to subscribe to for commands."""
         return () if self.commands is None else self.commands.filters
 
     def command_topics(self) -> Iterable[tuple[bytes, str]]:
-        """Each command topic with the point (`device/tag`) it sets."""
+        """Return each command topic with the point (`device/tag`) that it writes."""
         return () if self.commands is None else self.commands.topics()
 
     def plan(self, layout: Layout) -> Plan | None:
-        """The way forward for one layout, None where nothing of it is published.
+        """Return the publish plan for a layout, or None if none of its points is published.
 
-        Layouts that were not there when the map was compiled (the journal knows older ones) are compiled when
-        they are met. Raises `RuleError` where that cannot be.
+        Layouts that were unknown when the map was compiled, such as older ones in the journal, are compiled
+        on first use. Raises `RuleError` if that fails.
         """
         rule = self.map.publish
         if rule is None:
@@ -78,10 +78,10 @@ class Translator:
 
 
 def compile_map(translation: TranslationMap, layouts: Iterable[Layout] = ()) -> Translator:
-    """Compile a map for all points there are. Raises `RuleError` with every fault, clashes of names included.
+    """Compile a map for all given layouts. Raises `RuleError` with all problems, including name conflicts.
 
-    Faults of `publish` have paths as they stand in the rule, those of `commands` too: compile them apart to
-    know which is which.
+    Problem paths are relative to the rule for both `publish` and `commands`. Compile the two separately to
+    distinguish them.
     """
     layouts = tuple(layouts)
     commands: CommandMap | None = None
@@ -98,23 +98,23 @@ def compile_map(translation: TranslationMap, layouts: Iterable[Layout] = ()) -> 
         try:
             plan = translator.plan(layout)
         except RuleError as error:
-            for one in error.problems:
-                problems[Problem(one.path, f"{one.found} ({layout.device})", one.expected)] = None
-            break  # other devices have the same faults: one example tells them
+            for problem in error.problems:
+                problems[Problem(problem.path, f"{problem.found} ({layout.device})", problem.expected)] = None
+            break  # other devices have the same problems, so one example is enough
         for topic, owner in () if plan is None else plan.topics():
             if translation.publish is not None and translation.publish.tells_device:
                 owner = owner.partition("/")[2] or "several devices"
             first = topics.setdefault(topic, owner)
             if first != owner:
-                found = f"{topic.decode()!r} for {first} and for {owner}"
-                problems[Problem(("topic",), found, "a topic of its own for each")] = None
+                conflict = f"{topic.decode()!r} for {first} and for {owner}"
+                problems[Problem(("topic",), conflict, "a topic of its own for each")] = None
     if problems:
         raise RuleError(problems)
     return translator
 
 
 def _name_clashes(rule: RuleSpec | None, layouts: Iterable[Layout]) -> list[Problem]:
-    """Tags of one device that get one name in different scans: `renamed` sees those of one scan."""
+    """Return the name conflicts between tags in different scans of a device. `renamed` checks only one scan."""
     if rule is None or not rule.rename:
         return []
     match, owners, problems = Match(rule.match, rule.where), dict[tuple[str, str], str](), list[Problem]()

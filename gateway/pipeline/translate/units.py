@@ -1,6 +1,6 @@
-"""Units of measurement that are converted into each other, exactly, as an expression of `value`.
+"""Exact conversions between units of measurement, as expressions over `value`.
 
-Factors are given by what they are made of: an inch is 0.0254 m, a pound 0.45359237 kg, standard gravity
+Factors are derived from their definitions: an inch is 0.0254 m, a pound 0.45359237 kg, standard gravity
 9.80665 m/s², a US gallon 231 cubic inches. Every pair was compared with pint 0.25.
 """
 
@@ -62,7 +62,10 @@ QUANTITIES: Final[dict[str, dict[str, tuple[Fraction, Fraction]]]] = {
 
 
 class UnitError(ValueError):
-    """`found` and `expected` of two units that cannot be converted; `key` is the one at fault: from or to."""
+    """Two units cannot be converted.
+
+    `key` is the invalid setting, from or to, described by `found` and `expected`.
+    """
 
     def __init__(self, key: str, found: str, expected: str) -> None:
         self.key = key
@@ -72,14 +75,15 @@ class UnitError(ValueError):
 
 
 def conversion(source: str, target: str) -> str:
-    """The expression that takes a `value` in one unit to another one. Raises `UnitError`."""
+    """Return the expression that converts `value` from one unit to another. Raises `UnitError`."""
     units = _of("from", source)
     if target not in units:
         _of("to", target)
         raise UnitError("to", f"{target!r} for {source!r}", f"one of {', '.join(units)}")
     (factor, offset), (other, other_offset) = units[source], units[target]
     slope, shift = factor / other, (offset - other_offset) / other
-    divisor = math.lcm(slope.denominator, shift.denominator)  # one division, so that 122 °F are 50 °C
+    # divide only once, so that 122 °F is exactly 50 °C
+    divisor = math.lcm(slope.denominator, shift.denominator)
     text = "value" if slope * divisor == 1 else f"value * {slope * divisor}"
     if shift:
         text += f" {'+' if shift > 0 else '-'} {abs(shift) * divisor}"
@@ -92,5 +96,5 @@ def _of(key: str, unit: str) -> dict[str, tuple[Fraction, Fraction]]:
     for units in QUANTITIES.values():
         if unit in units:
             return units
-    known = [name for units in QUANTITIES.values() for name in units]
-    raise UnitError(key, f"the unit {unit!r}", f"one of {', '.join(known)}{nearest(unit, known)}")
+    all_units = [name for units in QUANTITIES.values() for name in units]
+    raise UnitError(key, f"the unit {unit!r}", f"one of {', '.join(all_units)}{nearest(unit, all_units)}")

@@ -1,4 +1,4 @@
-"""The structs in which a running gateway describes itself to the API and the commands.
+"""The structs in which a running gateway reports its state to the API and the command line.
 
 Start with `source`.
 """

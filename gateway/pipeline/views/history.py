@@ -1,4 +1,4 @@
-"""`/v1/history`: the question in a query string, the answer as rows."""
+"""`/v1/history`: parses the query string and formats the response rows."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ from gateway.pipeline.views.history_spans import spans_of
 from gateway.pipeline.views.source import PlainValue, plain_value
 
 LIMIT_DEFAULT: Final = 1000
-TAGS_MAX: Final = 100  # patterns in one question
-FUNCTIONS_MAX: Final = 10  # asked for at once
+TAGS_MAX: Final = 100  # tag patterns per query
+FUNCTIONS_MAX: Final = 10  # aggregate functions per query
 _KEYS: Final = ("tag", "from", "to", "every", "with", "limit", "after", "offset", "zone")
 _FROM_DEFAULT: Final = "-1h"
-_TICK_NS: Final = 1_000_000  # what an answer says of its times can be asked again
+_TICK_NS: Final = 1_000_000  # times are rounded to this, so that those in a response can be reused in a query
 
 
 class ValueRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="value"):
@@ -41,54 +41,59 @@ class ValueRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=
 
     name: str  # device/tag
     time: str
-    time_origin: Literal["device", "gateway"]  # whose clock `time` is from
+    time_origin: Literal["device", "gateway"]  # the clock that `time` came from
     time_quality: str = "good"
     value: PlainValue
     text: str | None = None  # the label of an enumerated value
     unit: str = ""
     quality: str
-    received: str  # by our clock
-    missing: int = 0  # values of the point taken out of the journal right before it, to save room
-    e: int  # epoch and number: the order of recording, and what messages carry
+    received: str  # by the gateway's clock
+    missing: int = 0  # values of this point dropped from the journal just before this one, to save space
+    e: int  # epoch and sequence number: the recording order, as also sent in messages
     n: int
 
 
 class GapRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="gap"):
-    """Nothing is known of what was between these times; nothing is drawn across.
+    """A period without data. Charts should not draw a line across it.
 
-    `to` before `from`: the clock was set back, and that time was lived through twice.
+    If `to` is before `from`, the clock was set back and that period occurred twice.
     """
 
     reason: str
     from_: str = msgspec.field(name="from")
     to: str
-    lane: str = ""  # of the journal, where it concerns only one
+    lane: str = ""  # the journal lane, if only one is affected
 
 
 class SpanRow(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="span"):
-    """Aggregates of one point over [from, to); see docs/history.md for what each one is."""
+    """Aggregates of one point over [from, to). docs/history.md defines each aggregate."""
 
     name: str
     from_: str = msgspec.field(name="from")
     to: str
     unit: str = ""
-    count: int  # good values recorded in it
-    not_good: int  # others recorded in it
+    count: int  # number of good values in the span
+    not_good: int  # number of other values in the span
     min: float | None
     max: float | None
     mean: float | None
     first: PlainValue
     last: PlainValue
-    good: float  # share of the time with a good value, 0 to 1
-    more: dict[str, bool | float | None] | msgspec.UnsetType = msgspec.UNSET  # what `with` asked for
-    quality: str | msgspec.UnsetType = msgspec.UNSET  # of the aggregates, as a window would have it
+    good: float  # fraction of the time with a good value, 0 to 1
+    # results of the functions in `with`
+    more: dict[str, bool | float | None] | msgspec.UnsetType = msgspec.UNSET
+    # quality of the aggregates, by the same rules as for a window
+    quality: str | msgspec.UnsetType = msgspec.UNSET
 
 
 Row: TypeAlias = ValueRow | GapRow | SpanRow
 
 
 class HistoryAnswer(msgspec.Struct, frozen=True, kw_only=True):
-    """One page. Ask again with `after` for the next one, and everything else the same; null at the end."""
+    """One page of history.
+
+    For the next page, repeat the request with `after`, which is null on the last page.
+    """
 
     from_: str = msgspec.field(name="from")
     to: str
@@ -98,44 +103,47 @@ class HistoryAnswer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HistorySource(Protocol):
-    """Implemented by the running gateway. Called from the event loop, never blocks."""
+    """Runs history queries. Implemented by the running gateway; called from the event loop and never blocks."""
 
     def wall_ns(self) -> int:
-        """Its clock, for times such as `-2h`."""
+        """Return the gateway's wall-clock time, for relative times such as `-2h`."""
         ...
 
     def ask(
-        self, question: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+        self, query: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
-        """Work it out aside and call exactly one of them, unless the returned function gives it up.
+        """Run a query in the background and return a function that cancels it, or None if too many are
+        running.
 
-        `failed(code, reason)` has an HTTP status. None where as many as allowed are at work.
+        Exactly one callback is called unless the query is cancelled. `failed(code, reason)` receives an HTTP
+        status.
         """
         ...
 
 
 class QuestionError(GatewayError):
-    """What was asked is no question."""
+    """A history query is invalid."""
 
 
 def question_of(query: str, now_ns: int, time_zone: str | None = None) -> Question:
-    """Parse a query string. `time_zone`: the gateway's; None for the machine's.
+    """Parse a query string. `time_zone` is the gateway's zone, or None for the system's.
 
-    Raises `QuestionError` with the parameter, what was found and what was expected."""
+    Raises `QuestionError`, which names the parameter and the found and expected values.
+    """
     fields = parse_qs(query, keep_blank_values=True)
     if unknown := sorted(set(fields) - set(_KEYS)):
         raise QuestionError(f"unknown parameter {shown(unknown[0])}, expected {', '.join(_KEYS)}")
     if twice := [key for key, values in fields.items() if key != "tag" and len(values) > 1]:
         raise QuestionError(f"{twice[0]}: found {len(fields[twice[0]])} of it, expected one")
-    one = {key: values[0] for key, values in fields.items() if key != "tag"}
-    return make_question(fields.get("tag", []), one, now_ns, zone_for(one, time_zone))
+    parameters = {key: values[0] for key, values in fields.items() if key != "tag"}
+    return make_question(fields.get("tag", []), parameters, now_ns, zone_for(parameters, time_zone))
 
 
-def zone_for(words: Mapping[str, str], time_zone: str | None) -> tzinfo | None:
+def zone_for(parameters: Mapping[str, str], time_zone: str | None) -> tzinfo | None:
     """Return the zone of a query's spans: its `zone`, else `time_zone`. Raises `QuestionError`."""
-    name = words.get("zone") or time_zone
+    name = parameters.get("zone") or time_zone
     try:
-        return zone_of(name) if words.get("every") or words.get("zone") else None
+        return zone_of(name) if parameters.get("every") or parameters.get("zone") else None
     except (KeyError, ValueError, OSError):
         raise QuestionError(
             f"zone: found {shown(name)}, expected a time zone such as Europe/Berlin"
@@ -143,20 +151,20 @@ def zone_for(words: Mapping[str, str], time_zone: str | None) -> tzinfo | None:
 
 
 def make_question(
-    tags: Sequence[str], words: Mapping[str, str], now_ns: int, zone: tzinfo | None = None
+    tags: Sequence[str], parameters: Mapping[str, str], now_ns: int, zone: tzinfo | None = None
 ) -> Question:
     """Parse the parameters of a query, with times relative to `now_ns`. Raises `QuestionError`.
 
-    `zone`: that of days and shifts. Without it, all spans have the same length.
+    `zone` is the time zone for days and shifts. Without it, all spans have the same length.
     """
     match = _match(tuple(tags))
-    every, offset = words.get("every", "").strip(), words.get("offset", "")
-    functions = _functions(words.get("with", ""))
+    every, offset = parameters.get("every", "").strip(), parameters.get("offset", "")
+    functions = _functions(parameters.get("with", ""))
     if not every and (functions or offset):
         raise QuestionError(f"{'with' if functions else 'offset'}: found it without every, expected both")
-    begin, end = words.get("from") or _FROM_DEFAULT, words.get("to") or "now"
-    of_dates = zone if every in CALENDAR_UNITS or offset or words.get("zone") else None
-    from_ns = _said("from", lambda text: moment_ns(text, now_ns, of_dates), begin)
+    start, end = parameters.get("from") or _FROM_DEFAULT, parameters.get("to") or "now"
+    of_dates = zone if every in CALENDAR_UNITS or offset or parameters.get("zone") else None
+    from_ns = _said("from", lambda text: moment_ns(text, now_ns, of_dates), start)
     to_ns = min(_said("to", lambda text: moment_ns(text, now_ns, of_dates), end), now_ns)
     every_ns = calendar = None
     if every:
@@ -166,7 +174,7 @@ def make_question(
                 offset,
                 min(from_ns, now_ns),
                 to_ns,
-                is_relative=begin.strip().startswith("-"),
+                is_relative=start.strip().startswith("-"),
                 zone=zone,
             )
         except ValueError as error:
@@ -178,7 +186,7 @@ def make_question(
         raise QuestionError(
             f"from: found {rfc3339(from_ns)}, expected a time before {rfc3339(to_ns)} (to, at most now)"
         )
-    limit = words.get("limit") or str(LIMIT_DEFAULT)
+    limit = parameters.get("limit") or str(LIMIT_DEFAULT)
     if not (limit.isascii() and limit.isdigit() and len(limit) < 9 and 0 < int(limit) <= LIMIT_MAX):
         raise QuestionError(f"limit: found {shown(limit)}, expected a whole number from 1 to {LIMIT_MAX}")
     return Question(
@@ -189,38 +197,38 @@ def make_question(
         calendar=calendar,
         functions=functions,
         limit=int(limit),
-        after=words.get("after", ""),
+        after=parameters.get("after", ""),
     )
 
 
-def answer_of(question: Question, page: Page) -> HistoryAnswer:
-    """In words."""
+def answer_of(query: Question, page: Page) -> HistoryAnswer:
+    """Convert a page of query results to the API response."""
     return HistoryAnswer(
-        from_=rfc3339(question.from_ns),
-        to=rfc3339(question.to_ns),
-        every_s=None if question.every_ns is None else question.every_ns / 1e9,
-        rows=[_row(row, question.functions) for row in page.rows],
+        from_=rfc3339(query.from_ns),
+        to=rfc3339(query.to_ns),
+        every_s=None if query.every_ns is None else query.every_ns / 1e9,
+        rows=[_row(row, query.functions) for row in page.rows],
         after=page.after or None,
     )
 
 
 def _functions(text: str) -> tuple[FunctionCall, ...]:
     try:
-        found = tuple(dict.fromkeys([FunctionCall.of(part) for part in text.split(",")])) if text else ()
+        calls = tuple(dict.fromkeys([FunctionCall.of(part) for part in text.split(",")])) if text else ()
     except ValueError as error:
         raise QuestionError(f"with: {error}") from None
-    if len(found) > FUNCTIONS_MAX:
-        raise QuestionError(f"with: found {len(found)} functions, expected at most {FUNCTIONS_MAX}")
-    return found
+    if len(calls) > FUNCTIONS_MAX:
+        raise QuestionError(f"with: found {len(calls)} functions, expected at most {FUNCTIONS_MAX}")
+    return calls
 
 
 def _more(functions: Sequence[FunctionCall], row: Bucket) -> dict[str, bool | float | None]:
-    made = {}
-    for asked, state in zip(functions, row.states, strict=True):
-        fits = asked.name not in OVER_TRUTH or row.point.type is ValueType.BOOL
-        value = None if state is None or not fits else FUNCTIONS[asked.name].result(state, asked.argument)
-        made[str(asked)] = value if value is None or math.isfinite(value) else None
-    return made
+    results = {}
+    for call, state in zip(functions, row.states, strict=True):
+        fits = call.name not in OVER_TRUTH or row.point.type is ValueType.BOOL
+        value = None if state is None or not fits else FUNCTIONS[call.name].result(state, call.argument)
+        results[str(call)] = value if value is None or math.isfinite(value) else None
+    return results
 
 
 def _quality(functions: Sequence[FunctionCall], row: Bucket) -> str:
@@ -241,7 +249,7 @@ def _said(key: str, parse: Callable[[str], int], text: str) -> int:
 
 @functools.lru_cache(maxsize=16)
 def _match(tags: tuple[str, ...]) -> Match:
-    """One object for one choice: by it the historian knows the next page of an answer."""
+    """Return a cached matcher for the patterns. The historian recognises a follow-up page by this object."""
     if not tags or not all(tags):
         raise QuestionError("tag: found none, expected device/tag, such as pump-07/speed or pump-*/*")
     if len(tags) > TAGS_MAX:
@@ -249,7 +257,7 @@ def _match(tags: tuple[str, ...]) -> Match:
     if problems := check_match(tags):
         problem = problems[0]
         raise QuestionError(f"tag: found {problem.found}, expected {problem.expected}")
-    return Match((*tags, f"!{INNER}*/*"))  # what the gateway notes for itself is no tag
+    return Match((*tags, f"!{INNER}*/*"))  # exclude the gateway's internal records
 
 
 def _row(row: Sample | Gap | Bucket, functions: Sequence[FunctionCall]) -> Row:

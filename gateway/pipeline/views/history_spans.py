@@ -54,7 +54,7 @@ def _every_ns(every: str) -> int:
 
 
 def _local(every: str, every_ns: int) -> Every | None:
-    """Return the local spans for a calendar unit, a part of a day, or up to a year of whole days."""
+    """Return the local spans for a calendar unit, a fraction of a day, or up to a year of whole days."""
     if every in CALENDAR_UNITS:
         return Every(CALENDAR_UNITS[every])
     step_s, rest_ns = divmod(every_ns, NS_PER_S)

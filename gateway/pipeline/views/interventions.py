@@ -1,4 +1,4 @@
-"""Operators' interventions on tags: requests, and how those in force are shown."""
+"""Operator interventions on tags: requests, and views of the active interventions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ OverrideAction: TypeAlias = Literal["substitute", "block", "inhibit", "release"]
 
 
 class InterventionView(msgspec.Struct, frozen=True, kw_only=True):
-    """One thing that somebody did to one tag."""
+    """An operator's intervention on one tag."""
 
     tag: str
     kind: str  # substituted, out-of-service, inhibited
@@ -20,26 +20,26 @@ class InterventionView(msgspec.Struct, frozen=True, kw_only=True):
     by: str
     why: str = ""
     since: str
-    until: str | None = None  # when it ends by itself
-    is_known: bool = True  # whether the configuration has the tag now
+    until: str | None = None  # when it expires
+    is_known: bool = True  # whether the tag is in the current configuration
 
     def said(self) -> str:
-        """One line for people."""
+        """Return a human-readable, one-line description."""
         value = "" if self.value is None else f" as {self.value}"
         until = "" if self.until is None else f" until {self.until}"
-        why = f": {self.why}" if self.why else ""
-        gone = "" if self.is_known else " (the configuration has no such tag now)"
-        return f"{self.tag} {self.kind}{value} by {self.by} since {self.since}{until}{why}{gone}"
+        reason = f": {self.why}" if self.why else ""
+        missing_note = "" if self.is_known else " (the configuration has no such tag now)"
+        return f"{self.tag} {self.kind}{value} by {self.by} since {self.since}{until}{reason}{missing_note}"
 
 
 class InterventionList(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer: all that hold, or those of one tag."""
+    """The active interventions, for all tags or for one tag."""
 
     interventions: tuple[InterventionView, ...]
 
 
 class OverrideRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """What somebody wants done to a tag."""
+    """An operator's request to substitute, block, inhibit or release a tag."""
 
     action: OverrideAction
     tag: str
@@ -50,10 +50,10 @@ class OverrideRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OperatorSource(Protocol):
-    """Who carries it out."""
+    """The interface through which the API lists and executes interventions."""
 
     def held(self) -> InterventionList:
-        """All that hold."""
+        """Return all active interventions."""
         ...
 
     def execute(
@@ -63,5 +63,5 @@ class OperatorSource(Protocol):
         done: Callable[[InterventionList], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """Calls back once it is on disk and holds; or says why not."""
+        """Execute a request. Call `done` once it is persisted and in effect, or `refused` with the reason."""
         ...

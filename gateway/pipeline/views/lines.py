@@ -1,4 +1,4 @@
-"""The state of each uplink's line, now and over the last day."""
+"""The state of each uplink's network link, now and over the last day."""
 
 from __future__ import annotations
 
@@ -8,29 +8,29 @@ from gateway.pipeline.views.source import BudgetStatus, LineQuality
 
 
 class LineInterval(msgspec.Struct, frozen=True, kw_only=True):
-    """Some minutes of a line. Rates are bytes a second."""
+    """Statistics of a network link over a few minutes. Rates are in bytes per second."""
 
     until: str
-    line: LineQuality  # the worst of that time
-    carries: float | None = None  # null: not known
-    need: float = 0.0  # the most
+    line: LineQuality  # the worst quality in the interval
+    carries: float | None = None  # link capacity; null if unknown
+    need: float = 0.0  # peak required rate
     sent: float = 0.0
 
 
 class LineView(msgspec.Struct, frozen=True, kw_only=True):
-    """One uplink."""
+    """The state of one uplink's network link."""
 
     name: str
     line: LineQuality
     carries: float | None = None
     at_least: bool = False
     need: float = 0.0
-    budget: BudgetStatus | None = None  # null where none is configured
-    sends_less: str = ""  # why; empty while everything is sent
-    past: tuple[LineInterval, ...] = ()  # the oldest first
+    budget: BudgetStatus | None = None  # null if no budget is configured
+    sends_less: str = ""  # reason for sending less data; empty while everything is sent
+    past: tuple[LineInterval, ...] = ()  # oldest first
 
 
 class LineList(msgspec.Struct, frozen=True, kw_only=True):
-    """All of them."""
+    """The network link states of all uplinks."""
 
     uplinks: tuple[LineView, ...]

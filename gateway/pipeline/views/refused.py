@@ -1,4 +1,4 @@
-"""Messages that receivers refuse: how they are listed, and requests to resend or discard them."""
+"""Views of messages that receivers rejected, and requests to resend or discard them."""
 
 from __future__ import annotations
 
@@ -8,29 +8,29 @@ import msgspec
 
 
 class RefusedTopicView(msgspec.Struct, frozen=True, kw_only=True):
-    """The stored messages of one topic. Payloads are never shown."""
+    """The stored rejected messages of one topic. Payloads are never shown."""
 
     uplink: str
     topic: str
     messages: int
     size_bytes: int
-    since: str  # the first refusal
-    reason: str  # of the last refusal
+    since: str  # time of the first rejection
+    reason: str  # reason for the last rejection
     is_resending: bool  # the receiver accepts the topic again
 
 
 class RefusedList(msgspec.Struct, frozen=True, kw_only=True):
-    """The response to `GET`."""
+    """The topics that have rejected messages, as the response to `GET`."""
 
     topics: tuple[RefusedTopicView, ...]
 
 
 class RefusedRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """An operator's request."""
+    """An operator's request to resend or discard rejected messages."""
 
     action: Literal["resend", "discard"]
     uplink: str
-    topics: tuple[str, ...]  # none: all
+    topics: tuple[str, ...]  # empty means all topics
     to: str = ""  # another topic to resend to
     via: str = ""  # another uplink to resend through
     by: str
@@ -38,7 +38,7 @@ class RefusedRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RefusedDone(msgspec.Struct, frozen=True, kw_only=True):
-    """The response to `PUT`."""
+    """The numbers of topics and messages affected, as the response to `PUT`."""
 
     topics: int
     messages: int

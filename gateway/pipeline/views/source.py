@@ -1,8 +1,8 @@
-"""What a running gateway tells about itself: the structs behind `/v1/…`, and the protocol that fills them.
+"""Status of a running gateway: the response structs of `/v1/…` and the protocol that provides them.
 
-These are what `gateway watch` shows and what users script against: fields are added, never renamed or given
-another meaning. All times are RFC 3339 in UTC, all durations seconds, all sizes bytes; `*_total` counts since
-the gateway started and only grows; `*_per_s` is measured over the last seconds.
+`gateway watch` displays them and user scripts depend on them, so fields may be added but never renamed or
+redefined. Times are RFC 3339 in UTC, durations are seconds and sizes are bytes. `*_total` is a monotonic
+count since the gateway started; `*_per_s` is measured over the last few seconds.
 """
 
 from __future__ import annotations
@@ -26,31 +26,34 @@ PlainValue: TypeAlias = bool | int | float | str | list[Any] | dict[str, Any] | 
 
 
 class PointView(msgspec.Struct, frozen=True, kw_only=True):
-    """One point now. `value` is null when there is none to be had: quality then says why."""
+    """The current state of one point.
+
+    If no value is available, `value` is null and `quality` gives the reason.
+    """
 
     name: str  # device/tag
     value: PlainValue  # engineering units; bytes as hexadecimal digits
     text: str | None = None  # the label of an enumerated value
     unit: str = ""
     quality: str  # good, bad/comm-lost, uncertain/out-of-range+substituted …
-    time: str | None = None  # of the value; null when it was never read
-    time_origin: Literal["device", "gateway"] | None = None  # whose clock `time` is from
-    age_s: float | None = None  # since it was last read, changed or not; null when never
+    time: str | None = None  # timestamp of the value; null if it was never read
+    time_origin: Literal["device", "gateway"] | None = None  # the clock that `time` came from
+    age_s: float | None = None  # time since the last read, changed or not; null if never read
     changed: int = 0  # the change counter at which value or quality last changed
     writable: bool = False
     description: str = ""
 
 
 class Points(msgspec.Struct, frozen=True, kw_only=True):
-    """The last-value image, or what changed of it. Counters start anew with each epoch."""
+    """The last values of all points, or only of those that changed. Counters restart with each epoch."""
 
     epoch: int
-    counter: int  # ask with ?since=<this> for what changes from here on
+    counter: int  # pass as ?since= to get only later changes
     points: list[PointView]
 
 
 class PointCounts(msgspec.Struct, frozen=True, kw_only=True):
-    """How many points there are, by the level of their quality."""
+    """The number of points at each quality level."""
 
     good: int = 0
     uncertain: int = 0
@@ -62,85 +65,85 @@ class PointCounts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DeviceStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """One device behind a link."""
+    """The status of one device on a link."""
 
     name: str
     state: Literal["ok", "degraded", "demoted", "unknown"]  # unknown: not read yet
-    reason: str = ""  # why it is not ok, for people
+    reason: str = ""  # human-readable reason if the state is not ok
     scans_total: int = 0
-    failures_total: int = 0  # requests of its that were not answered or refused, each attempt
-    overruns_total: int = 0  # scans skipped because the one before was not done
-    identity: dict[str, str] = {}  # what the device says of itself, where it is asked
+    failures_total: int = 0  # requests that got no response or were rejected, counting each attempt
+    overruns_total: int = 0  # scans skipped because the previous scan had not finished
+    identity: dict[str, str] = {}  # identification reported by the device, if it is requested
 
 
 class LinkStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """One wire southwards."""
+    """The status of one southbound link to devices."""
 
     name: str
     driver: str
     peer: str  # host:port, or the name of the serial port
     state: LinkState
     since: str | None = None  # when it entered that state
-    reason: str = ""  # why it is not up, for people
+    reason: str = ""  # human-readable reason if the link is not up
     requests_total: int = 0
     requests_per_s: float = 0.0
     points_per_s: float = 0.0
-    errors_total: int = 0  # exceptions answered by devices and answers that could not be used
+    errors_total: int = 0  # exception responses and unusable responses from devices
     timeouts_total: int = 0
-    late_replies_total: int = 0  # answers that came after their time and were dropped
-    mismatched_replies_total: int = 0  # answers that did not fit their request
+    late_replies_total: int = 0  # responses that arrived after their timeout and were dropped
+    mismatched_replies_total: int = 0  # responses that did not match their request
     check_errors_total: int = 0  # frames with a wrong checksum, on serial lines
-    exceptions_total: dict[str, int] = {}  # refusals by exception code; part of `errors_total`
-    utilisation_percent: float = 0.0  # of the last seconds: how long at least one request was under way
+    exceptions_total: dict[str, int] = {}  # exception responses by code; included in `errors_total`
+    utilisation_percent: float = 0.0  # share of the last few seconds with at least one request in flight
     reconnects_total: int = 0
     received_bytes_total: int = 0
     sent_bytes_total: int = 0
     in_flight: int = 0
     in_flight_limit: int = 0
-    warning: str = ""  # what is wrong although it is up, for people
-    counters: dict[str, int] = {}  # what the protocol of the link counts besides
+    warning: str = ""  # human-readable problem of a link that is up
+    counters: dict[str, int] = {}  # additional protocol-specific counters
     devices: tuple[DeviceStatus, ...] = ()
 
 
 class LimitStatus(msgspec.Struct, frozen=True):
-    """Something of which there may only be so many."""
+    """The current usage and the limit of a bounded resource."""
 
     now: int
     limit: int
 
 
 class ServerStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """One link where the gateway is the server: others read its points there."""
+    """The status of a server on which clients read the gateway's points."""
 
     name: str
     driver: str
-    address: str  # where it listens, or the name of the serial port
+    address: str  # listening address, or the name of the serial port
     state: LinkState
-    reason: str = ""  # why it is not up, for people
-    points: int = 0  # shown there
+    reason: str = ""  # human-readable reason if the server is not up
+    points: int = 0  # number of exposed points
     connections: int = 0
     connections_limit: int = 0
     requests_total: int = 0
-    exceptions_total: dict[str, int] = {}  # answers that refuse, by exception code
-    refused_total: int = 0  # connections
-    backlog: int = 0  # records with events that not every group of clients has confirmed, about
-    limits: dict[str, LimitStatus] = {}  # sessions, subscriptions … of the protocol
-    counters: dict[str, int] = {}  # what the protocol says besides
+    exceptions_total: dict[str, int] = {}  # exception responses by code
+    refused_total: int = 0  # rejected connections
+    backlog: int = 0  # approximate number of event records that not every client group has confirmed
+    limits: dict[str, LimitStatus] = {}  # protocol limits, such as sessions and subscriptions
+    counters: dict[str, int] = {}  # additional protocol-specific counters
 
 
 LineQuality: TypeAlias = Literal["good", "limited", "bad", "offline"]
 
 
 class BudgetStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """Data that an uplink may take, as the provider counts it."""
+    """The data budget of an uplink, as the network provider counts it."""
 
-    used_bytes: int  # in this month or day
+    used_bytes: int  # in the current month or day
     limit_bytes: int
     ends: str
 
 
 class UplinkStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """One way northwards. `backlog` is what the journal holds for it and the far end did not acknowledge."""
+    """The status of one northbound uplink. `backlog` is journal data that the peer has not yet acknowledged."""
 
     name: str
     kind: str
@@ -150,62 +153,67 @@ class UplinkStatus(msgspec.Struct, frozen=True, kw_only=True):
     reason: str = ""
     backlog: int = 0  # batches
     backlog_bytes: int = 0
-    backlog_age_s: float | None = None  # of the oldest of them; null when there is none
+    backlog_age_s: float | None = None  # age of the oldest batch; null if the backlog is empty
     in_flight: int = 0  # messages sent and not acknowledged
     in_flight_limit: int = 0
-    published_total: int = 0  # messages handed to the wire, repetitions included
+    published_total: int = 0  # messages sent, including retransmissions
     acknowledged_total: int = 0
-    own_acknowledged_total: int = 0  # of those, without values or documents: status, replies, announcements
-    messages_per_s: float = 0.0  # acknowledged
-    quarantined_total: int = 0  # refused by the far end for good and set aside
-    dropped_total: int = 0  # given up because the buffer was full and its policy says so
-    thinned_values_total: int = 0  # taken out of the backlog for the same reason, all runs
+    # acknowledged messages without values or documents: status, replies, announcements
+    own_acknowledged_total: int = 0
+    messages_per_s: float = 0.0  # acknowledged messages
+    quarantined_total: int = 0  # permanently rejected by the peer and quarantined
+    dropped_total: int = 0  # dropped by the buffer's policy because it was full
+    # values removed from the backlog because the buffer was full, over all runs
+    thinned_values_total: int = 0
     reconnects_total: int = 0
     received_bytes_total: int = 0
     sent_bytes_total: int = 0
-    line: LineQuality = "good"  # how well the way there carries what there is to send
-    line_bytes_per_s: float | None = None  # what it carries; null: not known yet
-    line_at_least: bool = False  # it was never full: it carries at least that much
-    need_bytes_per_s: float = 0.0  # of new values, over the last half minute
-    budget: BudgetStatus | None = None  # null where none is configured
-    sends_less: str = ""  # why, for people; empty while everything is sent
-    spared_values_total: int = 0  # not sent because of that, and not sent later
+    line: LineQuality = "good"  # how well the network link copes with the traffic
+    line_bytes_per_s: float | None = None  # link capacity; null if not known yet
+    line_at_least: bool = False  # the link was never saturated, so the capacity is a lower bound
+    need_bytes_per_s: float = 0.0  # data rate of new values over the last 30 seconds
+    budget: BudgetStatus | None = None  # null if no budget is configured
+    sends_less: str = ""  # human-readable reason for sending less data; empty while everything is sent
+    spared_values_total: int = 0  # values skipped because of `sends_less`; they are not sent later
 
 
 class HistoryStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """What of the past is kept beyond what uplinks still need."""
+    """The status of the history that is retained beyond what uplinks still need."""
 
-    size_bytes: int  # in segments that everything was delivered from
-    limit_bytes: int  # for the whole journal, as far as it is not still to be delivered
-    keep_s: float  # of running time
-    oldest: str | None = None  # our clock at the oldest record kept; null while all is recent
+    size_bytes: int  # size of the fully delivered segments
+    limit_bytes: int  # limit for the whole journal, except data that is still to be delivered
+    keep_s: float  # retention, measured in running time
+    oldest: str | None = None  # gateway time of the oldest retained record; null while all records are recent
     deleted_bytes_total: int = 0
-    gave_way_bytes_total: int = 0  # of them, deleted before their time because the disk got full
+    gave_way_bytes_total: int = 0  # bytes deleted early because the disk was full
 
 
 class JournalStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """The durable log behind the uplinks."""
+    """The status of the journal, the durable log that feeds the uplinks."""
 
     state: Literal["ok", "full", "live_only", "failed", "off"]
     reason: str = ""
     size_bytes: int = 0
-    limit_bytes: int | None = None  # null: bounded by the disk alone
-    free_bytes: int | None = None  # on its file system
+    limit_bytes: int | None = None  # null if only the disk size limits it
+    free_bytes: int | None = None  # free space on the journal's file system
     committed_epoch: int = 0
     committed_seq: int = 0
     commits_total: int = 0
-    commit_seconds_total: float = 0.0  # that they took: write, sync, and where one began, the new segment
-    commit_p99_s: float = 0.0  # of the last ones of the slowest lane; 0 before the first
-    held_records: int = 0  # in memory only, of rules with `durability: spill`: a power cut would lose them
+    commit_seconds_total: float = 0.0  # time spent in commits: write, sync and any creation of a segment
+    commit_p99_s: float = 0.0  # over the recent commits of the slowest lane; 0 before the first commit
+    # records of `durability: spill` rules that are only in memory; a power cut would lose them
+    held_records: int = 0
     held_bytes: int = 0
-    spilled_records_total: int = 0  # of such rules, written because nobody acknowledged them in time
+    # records of spill rules written to disk because they were not acknowledged in time
+    spilled_records_total: int = 0
     damaged_total: int = 0  # records quarantined because their checksum did not match
-    missing_records_total: int = 0  # durable once, and gone at the last start with a file or a part of it
-    history: HistoryStatus | None = None  # null where none is configured
+    # committed records found missing at the last start, because a file or part of one was lost
+    missing_records_total: int = 0
+    history: HistoryStatus | None = None  # null if no history is configured
 
 
 class CommandCounts(msgspec.Struct, frozen=True, kw_only=True):
-    """What became of commands. `last` is one line for people."""
+    """Command counts by outcome. `last` is a one-line description of the latest command."""
 
     accepted_total: int = 0
     sent_total: int = 0
@@ -217,7 +225,7 @@ class CommandCounts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True):
-    """Something a person should know: what, where, since when."""
+    """A timestamped message for the operator."""
 
     time: str
     level: Literal["info", "warning", "error"]
@@ -225,38 +233,42 @@ class Notice(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MemberView(msgspec.Struct, frozen=True, kw_only=True):
-    """One member, as this one sees it."""
+    """A cluster member as seen by the local member."""
 
     number: int
     address: str
     role: Literal["voter", "learner", "witness", "outside"]
-    is_connected: bool  # whether it hears this member and does its part; true of this one itself
-    trouble: str = ""  # why it does not, where that is known
+    # whether it receives from the local member and participates; true for the local member
+    is_connected: bool
+    trouble: str = ""  # reason why it is not connected, if known
 
 
 class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
-    """The cluster as this gateway sees it; also the answer to `GET /v1/cluster`."""
+    """The cluster as seen by this gateway; also the response to `GET /v1/cluster`."""
 
     name: str
     member: int
     state: str  # leader, follower …, or stopped
-    reason: str = ""  # why this member takes no part
+    reason: str = ""  # reason why this member is not participating
     leader: int | None = None
     term: int = 0
-    committed: int = 0  # entries
+    committed: int = 0  # committed log entries
     applied: int = 0
     keys: int = 0
     revision: int = 0
-    survives: int = 0  # so many members may fail at once
+    survives: int = 0  # number of simultaneous member failures that the cluster tolerates
     members: tuple[MemberView, ...] = ()
 
 
 class Health(msgspec.Struct, frozen=True, kw_only=True):
-    """Whether the gateway does its work. A dead device is not its ill health: it is a bad point."""
+    """Whether the gateway is working.
+
+    A failed device gives bad points but does not make the gateway unhealthy.
+    """
 
     ok: bool
-    reasons: tuple[str, ...] = ()  # why not, one line each
-    warnings: tuple[str, ...] = ()  # what people should see to, though values are kept: a line each
+    reasons: tuple[str, ...] = ()  # reasons why it is unhealthy, one line each
+    warnings: tuple[str, ...] = ()  # problems that need attention although no values are lost, one line each
 
 
 class Liveness(msgspec.Struct, frozen=True, kw_only=True):
@@ -267,19 +279,19 @@ class Liveness(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ComponentStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """One thing that can fail separately, as the health model judges it."""
+    """The health of one component that can fail independently."""
 
     id: str  # kind/name
     kind: str  # link, server, source, journal, uplink, destination, recipient, index, member, replica, …
     name: str
     state: Literal["ok", "starting", "standby", "degraded", "down"]
-    reason: str = ""  # why it is not ok; while it is ok, a remark
+    reason: str = ""  # reason if the state is not ok; otherwise an optional remark
     since: str | None = None  # when it was first seen in this state
     last_progress: str | None = None  # null if it has completed no work yet, or does not count any
     progress_age_s: float | None = None
     pending: int = 0
     pending_unit: str = "items"
-    waiting_for: str = ""  # the id of the failed component that holds up its pending work
+    waiting_for: str = ""  # the id of the failed component that blocks its pending work
 
     @property
     def is_finding(self) -> bool:
@@ -288,21 +300,21 @@ class ComponentStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Status(msgspec.Struct, frozen=True, kw_only=True):
-    """The gateway at a glance."""
+    """An overview of the gateway's state."""
 
     gateway: str
     site: str
-    version: str  # of the software
+    version: str  # software version
     config_version: str  # changes whenever the compiled configuration does
     epoch: int
-    seq: int = 0  # the last number given out
+    seq: int = 0  # the last sequence number assigned
     time: str  # now, by the gateway's clock
     time_synchronised: bool
     started: str
     uptime_s: float
     points: PointCounts
-    points_per_s: float = 0.0  # read
-    changes_per_s: float = 0.0  # left after report-by-exception
+    points_per_s: float = 0.0  # points read per second
+    changes_per_s: float = 0.0  # changes per second after report-by-exception
     links: tuple[LinkStatus, ...] = ()
     servers: tuple[ServerStatus, ...] = ()
     uplinks: tuple[UplinkStatus, ...] = ()
@@ -310,38 +322,38 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
     cluster: ClusterView | None = None
     journal: JournalStatus
     commands: CommandCounts = CommandCounts()
-    interventions: tuple[InterventionView, ...] = ()  # what people do to tags now
+    interventions: tuple[InterventionView, ...] = ()  # active operator interventions on tags
     notices: tuple[Notice, ...] = ()  # the last few, newest last
     health: Health = Health(ok=True)
     components: tuple[ComponentStatus, ...] = ()
-    services: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET  # what others say of themselves, by name
+    services: dict[str, Any] | msgspec.UnsetType = msgspec.UNSET  # status reported by other services, by name
 
 
 class FrameView(msgspec.Struct, frozen=True, kw_only=True):
-    """One frame on a wire."""
+    """One captured frame of a link."""
 
-    number: int  # counts up; with a gap where frames were forgotten
+    number: int  # increasing; gaps show where frames were discarded
     time: str
-    way: Literal["sent", "received", "fault"]  # fault: no frame, but something that went wrong
+    way: Literal["sent", "received", "fault"]  # fault: an error instead of a frame
     hex: str  # unit, then the PDU
-    text: str  # in words
+    text: str  # human-readable description
 
 
 class Frames(msgspec.Struct, frozen=True, kw_only=True):
-    """What went over a link while somebody looked, 200 frames at most; go on with ?since=<last number>."""
+    """Up to 200 frames captured on a link. Continue with ?since=<last number>."""
 
     link: str
-    watched_s: float  # for how much longer frames are kept; 0: nobody looks
-    last: int  # number of the newest frame there is
-    missed: int  # frames after `since` that are forgotten already
+    watched_s: float  # remaining capture time; 0 if no capture is running
+    last: int  # number of the newest frame
+    missed: int  # frames after `since` that have already been discarded
     frames: list[FrameView]
 
 
 class StatusSource(Protocol):
-    """Implemented by the running gateway. Called from the event loop, answers from memory, never blocks."""
+    """Provides the status. Implemented by the running gateway; called from the event loop and never blocks."""
 
     def health(self) -> Health:
-        """Whether it works, and why not."""
+        """Return whether the gateway is working, with the reasons if it is not."""
         ...
 
     def liveness(self) -> Liveness:
@@ -349,26 +361,27 @@ class StatusSource(Protocol):
         ...
 
     def status(self) -> Status:
-        """Everything at a glance."""
+        """Return an overview of the gateway's state."""
         ...
 
     def points(self, since: int) -> Callable[[], Points]:
-        """Points whose `changed` is above `since`, in the order of the configuration; 0 gives all.
+        """Take a snapshot of the points whose `changed` is above `since`, in configuration order; 0 selects
+        all.
 
-        As of now; the answer is made by what is returned, on another thread, one after the other.
+        The returned function builds the response. Such functions run on another thread, one at a time.
         """
         ...
 
     def frames(self, link: str, since: int) -> Frames | None:
-        """Frames of a link with a number above `since`, while they are kept; None for a link unknown."""
+        """Return the captured frames of a link with a number above `since`, or None if the link is unknown."""
         ...
 
     def watch_frames(self, link: str, for_ns: int) -> Frames | None:
-        """Keep frames of a link from now on for so long; 0 ends it. None where there is no such link."""
+        """Capture the frames of a link for `for_ns`; 0 stops the capture. Return None if the link is unknown."""
         ...
 
     def families(self) -> tuple[Family, ...]:
-        """Metrics of single rooms, in addition to those derived from `status`."""
+        """Return the metrics of individual packages, in addition to those derived from `status`."""
         ...
 
 
@@ -383,18 +396,21 @@ def point_view(
     age_s: float | None,
     changed: int,
 ) -> PointView:
-    """One point for people and scripts. `is_of_span`: its source time is the beginning of one, by our clock.
+    """Build the API view of a point.
 
-    A bad value is shown as null, whatever was read before. The device's own time stands first; without one it
-    is the time we received it, and `time_origin` says so. A point never read has neither time nor age.
+    `is_of_span` means that the source time is a span's start, by the gateway's clock.
+
+    A bad value is shown as null, regardless of earlier readings. The device's timestamp is preferred; without
+    one the receive time is used, as `time_origin` indicates. A point that was never read has neither time nor
+    age.
     """
-    plain = None if is_bad(quality) else plain_value(value)
+    json_value = None if is_bad(quality) else plain_value(value)
     time_ns = received_ns if source_time_ns is None else source_time_ns
     origin: Literal["device", "gateway"] = "gateway" if source_time_ns is None or is_of_span else "device"
     return PointView(
         name=point.name,
-        value=plain,
-        text=label_of(point, plain),
+        value=json_value,
+        text=label_of(point, json_value),
         unit=point.unit,
         quality=describe(quality),
         time=None if time_ns is None else rfc3339(time_ns),
@@ -407,7 +423,7 @@ def point_view(
 
 
 def plain_value(value: Value) -> PlainValue:
-    """As JSON has it, with the parts of structures: bytes as hexadecimal digits, no number that is none."""
+    """Convert a value for JSON, recursively: bytes become hexadecimal digits and non-finite numbers None."""
     if isinstance(value, list):
         return [plain_value(part) for part in value]
     if isinstance(value, dict):
@@ -415,5 +431,5 @@ def plain_value(value: Value) -> PlainValue:
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, float) and not math.isfinite(value):
-        return None  # JSON has no word for it
+        return None  # JSON cannot represent it
     return value

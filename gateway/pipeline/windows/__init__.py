@@ -1,4 +1,4 @@
-"""Tags over time: aggregates in fixed and sliding windows.
+"""Time-window tags: aggregates over fixed and sliding windows.
 
 Start with `engine`.
 """

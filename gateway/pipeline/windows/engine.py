@@ -1,4 +1,4 @@
-"""Tags over time: the mean of each quarter of an hour, the highest value of the last hour."""
+"""The engine for time-window tags, such as the mean of each quarter hour or the maximum of the last hour."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ Group: TypeAlias = SpanGroup | LateGroup
 
 
 class TimeWindows:
-    """Batches come in; what they say of spans comes out when these end. Pure."""
+    """Aggregates incoming batches and emits the results when their spans end. Performs no I/O."""
 
     def __init__(
         self,
@@ -41,9 +41,9 @@ class TimeWindows:
         counts: Iterable[Count] = (),
         stopped_ns: int = 0,
     ) -> None:
-        """`is_sure`: as for `due`. `counts`: of spans that a restart interrupted.
+        """`is_sure` is as for `due`. `counts` are the saved states of spans that a restart interrupted.
 
-        `stopped_ns`: when the previous run last wrote to the journal, by the wall clock; 0 if unknown.
+        `stopped_ns` is the wall-clock time of the previous run's last journal write, or 0 if unknown.
         """
         self.plan: Final = plan
         self._apart_ns = wall_ns - monotonic_ns
@@ -53,15 +53,17 @@ class TimeWindows:
         self._late: Final[dict[Layout, list[LateGroup]]] = {}
         self._groups: Final = [self._made(group, wall_ns, monotonic_ns) for group in plan.groups]
         self._sliding: Final = [
-            one for one in self._groups if isinstance(one, SpanGroup) and one.plan.over_ns
+            candidate
+            for candidate in self._groups
+            if isinstance(candidate, SpanGroup) and candidate.plan.over_ns
         ]
         self._ready: Final[deque[Batch]] = deque()
         self._to_ask: Final[deque[Group | InterruptedSpan]] = (
             deque()
-        )  # whose spans under way may miss their beginning
+        )  # groups whose current spans may lack their first part
         self._completed: Final[deque[tuple[Group, int, Mapping[int, SpanResult]]]] = deque()
         self._due_ns = 0
-        self._end_ns = 0  # of the first span that ends
+        self._end_ns = 0  # earliest end of any current span
         self._finished_ns = 0  # for `take_finished_ns`
         self._restore(SavedSpans(counts), wall_ns, monotonic_ns, stopped_ns)
         self._plan_next(wall_ns, monotonic_ns)
@@ -98,13 +100,13 @@ class TimeWindows:
         group.rest()
         return group
 
-    # Over reloads and restarts
+    # Reloads and restarts
 
     def adopt(self, before: TimeWindows, monotonic_ns: int) -> None:
-        """After a reload: what stays the same remembers."""
+        """Carry over the state of unchanged tags from the engine that ran before a reload."""
         self._ready.extend(before.due(monotonic_ns + before._apart_ns, monotonic_ns, is_sure=before._is_sure))
         self._adopt_sources(before, monotonic_ns)
-        known = {
+        previous_columns = {
             (point.name, tag.text): (group, column)
             for group in before._groups
             for column, (point, tag) in enumerate(group.plan.named_tags())
@@ -113,9 +115,9 @@ class TimeWindows:
             columns: dict[int, int] = {}
             old: Group | None = None
             for column, (point, tag) in enumerate(group.plan.named_tags()):
-                found = known.get((point.name, tag.text))
-                if found is not None:
-                    old, columns[column] = found
+                previous = previous_columns.get((point.name, tag.text))
+                if previous is not None:
+                    old, columns[column] = previous
             if isinstance(group, SpanGroup):
                 group.begin_among()
                 if isinstance(old, SpanGroup):
@@ -143,17 +145,21 @@ class TimeWindows:
                 source.adopt_columns(previous.origins(layout, self.plan))
 
     def counts(self, monotonic_ns: Callable[[], int]) -> Iterator[Count]:
-        """Spans that are under way, for a restart: each as it is when it is taken."""
+        """Yield the state of the current spans, to be saved for a restart.
+
+        Each is captured when it is yielded.
+        """
         named: dict[tuple[int, int], int] = {}
         for number, group in enumerate(self._groups):
-            first_end_ns = self._end_ns - self._apart_ns  # what comes after it is of another span
+            first_end_ns = self._end_ns - self._apart_ns  # later values belong to the next span
             until_ns = min(monotonic_ns(), first_end_ns)
             for layout in group.plan.sources:
                 if layout in self._sources:
                     self._sources[layout].settle(until_ns)
             resting = None
             if isinstance(group, SpanGroup):
-                key = id(group.plan.tags), id(group.plan.layout.index)  # devices of a template share them
+                # devices of one template share these objects
+                key = id(group.plan.tags), id(group.plan.layout.index)
                 if key not in named:
                     named[key] = number
                     yield names_count(number, group.names())
@@ -173,29 +179,34 @@ class TimeWindows:
 
     def _restore(self, saved: SavedSpans, wall_ns: int, monotonic_ns: int, stopped_ns: int) -> None:
         for group in self._groups:
-            plan, known = group.plan, saved.of_device(group.plan.layout.device)
-            found = {
+            plan, saved_tags = group.plan, saved.of_device(group.plan.layout.device)
+            saved_by_column = {
                 column: msgspec.structs.replace(old, state=upgraded(FUNCTIONS[tag.function], old.state))
                 for column, (point, tag) in enumerate(plan.named_tags())
-                if (old := known.get((point.tag, tag.text))) is not None
+                if (old := saved_tags.get((point.tag, tag.text))) is not None
             }
             recorded = []
-            if stopped_ns > max([tag.until_ns for tag in found.values()], default=0):  # after a crash
+            # after a crash
+            if stopped_ns > max([tag.until_ns for tag in saved_by_column.values()], default=0):
                 recorded = [
                     column
                     for column, tag in enumerate(plan.tags)
                     if tag.column in self.plan.recorded.get(plan.sources[tag.source], ())
                 ]
             if recorded:
-                self._complete(group, found, stopped_ns, wall_ns)
-            told = group.restore(found, wall_ns, monotonic_ns, stopped_ns=stopped_ns, from_history=recorded)
+                self._complete(group, saved_by_column, stopped_ns, wall_ns)
+            last_batch = group.restore(
+                saved_by_column, wall_ns, monotonic_ns, stopped_ns=stopped_ns, from_history=recorded
+            )
             group.rest()
-            if told is not None:
-                told.time_quality = SPAN_START
-                self._ready.append(told)
+            if last_batch is not None:
+                last_batch.time_quality = SPAN_START
+                self._ready.append(last_batch)
 
     def _complete(self, group: Group, saved: Mapping[int, Saved], stopped_ns: int, wall_ns: int) -> None:
-        """Ask the history for the rest of the span in which the previous run ended, if that is over."""
+        """Queue a history query for the rest of the span in which the previous run ended, if that span is
+        over.
+        """
         plan = group.plan
         if plan.every is not None and not plan.so_far:
             bounds_ns = plan.every.bounds_ns(stopped_ns, self.plan.zone)
@@ -227,73 +238,80 @@ class TimeWindows:
         )
 
     def missing(self, rows_max: int) -> Sequence[Missing]:
-        """What the history may know of spans under way: of some groups at a time, and each is said once.
+        """Return history queries for the missing parts of current spans, a few groups at a time and each only
+        once.
 
-        `rows_max`: about so many steps of points.
+        `rows_max` is the approximate limit on result rows (points times steps).
         """
-        begun = {layout for layout, source in self._sources.items() if source.has_begun}
-        if begun:
-            self._to_ask.extend([one for one in self._groups if not begun.isdisjoint(one.plan.sources)])
-            for layout in begun:
+        started = {layout for layout, source in self._sources.items() if source.has_begun}
+        if started:
+            self._to_ask.extend(
+                [candidate for candidate in self._groups if not started.isdisjoint(candidate.plan.sources)]
+            )
+            for layout in started:
                 self._sources[layout].has_begun = False
-        self._to_ask.extend([one for late in self._late.values() for one in late if one.has_begun])
-        found, rows = list[Missing](), 0
+        self._to_ask.extend(
+            [candidate for late in self._late.values() for candidate in late if candidate.has_begun]
+        )
+        queries, rows = list[Missing](), 0
         while self._to_ask and rows < rows_max:
             group = self._to_ask.popleft()
-            for one in group.missing():
-                tags = [tag for tag in one.tags if self._is_recorded(tag)]
+            for query in group.missing():
+                tags = [tag for tag in query.tags if self._is_recorded(tag)]
                 if tags:
-                    found.append(msgspec.structs.replace(one, tags=tags))
-                    rows += len({(tag.source, tag.column) for tag in tags}) * one.steps
+                    queries.append(msgspec.structs.replace(query, tags=tags))
+                    rows += len({(tag.source, tag.column) for tag in tags}) * query.steps
             group.rest()
-        return found
+        return queries
 
-    # What happens
+    # Processing
 
     def after(self, batch: Batch) -> Iterator[Batch]:
-        """Note what was read; what ends with it."""
+        """Process a batch of values and yield the results of any spans that it ends."""
         for late in self._late.get(batch.layout, ()):
             late.take(batch)
         source = self._sources.get(batch.layout)
         if source is not None and source.is_of_spans:
             source.take_spans(batch)
-        if batch.cause is Cause.HISTORY:  # it says nothing of now
+        if batch.cause is Cause.HISTORY:  # historical values do not change the current state
             if source is not None and not source.is_of_spans:
                 source.take_stored(batch)
             for derived in derived_batches(batch, self.plan.derived.get(batch.layout, ())):
                 yield from self.after(derived)
             return
         for group in self._conditions.get(batch.layout, ()):
-            for made in group.follow(batch):
-                yield self._marked(made)
+            for result_batch in group.follow(batch):
+                yield self._marked(result_batch)
         if source is not None and not source.is_of_spans:
             source.take(batch)
 
     def deadline_ns(self) -> int:
-        """When `due` has something to do, by the monotonic clock."""
+        """Return the monotonic time at which `due` must be called next."""
         return self._due_ns
 
     def due(self, wall_ns: int, monotonic_ns: int, *, is_sure: bool = True) -> Iterator[Batch]:
-        """What is to be told now. Take each before the next is made: one may be made of another.
+        """Yield the results that are due.
 
-        `is_sure`: the clock on the wall follows a reference.
+        Process each before fetching the next, since one may depend on another.
+
+        `is_sure` is true if the wall clock is synchronised.
         """
         if abs(wall_ns - monotonic_ns - self._apart_ns) > CLOCK_STEP_NS:
             for group in self._groups:
-                for made in group.clock_was_set(wall_ns, monotonic_ns):
+                for result_batch in group.clock_was_set(wall_ns, monotonic_ns):
                     self._note_finished(group)
-                    yield self._marked(made)
+                    yield self._marked(result_batch)
                 group.rest()
         self._apart_ns, self._is_sure = wall_ns - monotonic_ns, is_sure
         for source in self._sources.values():
             source.apart_ns = self._apart_ns
         while self._ready:
             yield self._ready.popleft()
-        while self._groups and (next_one := min(self._groups, key=_next)).next_ns <= wall_ns:
-            if next_one.end_ns <= wall_ns:
-                self._note_finished(next_one)
-            batch_or_none = next_one.due(wall_ns, monotonic_ns)
-            next_one.rest()
+        while self._groups and (next_group := min(self._groups, key=_next)).next_ns <= wall_ns:
+            if next_group.end_ns <= wall_ns:
+                self._note_finished(next_group)
+            batch_or_none = next_group.due(wall_ns, monotonic_ns)
+            next_group.rest()
             if batch_or_none is not None:
                 yield self._marked(batch_or_none)
         yield from self._completed_batches(wall_ns, monotonic_ns)
@@ -303,7 +321,9 @@ class TimeWindows:
         self._plan_next(wall_ns, monotonic_ns)
 
     def _marked(self, batch: Batch) -> Batch:
-        """The journal corrects beginnings that our clock could not be trusted with."""
+        """Mark the batch's time as a span start, and as unsynchronised if it is, so that the journal can
+        correct it.
+        """
         if batch.source_time_ns is not None:
             batch.time_quality = (
                 SPAN_START if self._is_sure else SPAN_START | UNCERTAIN | CLOCK_NOT_SYNCHRONISED

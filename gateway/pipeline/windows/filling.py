@@ -1,4 +1,4 @@
-"""Fills spans under way with what the history knows of them: after a restart, and for tags that are new."""
+"""Backfills current spans from the history, after a restart and for new tags."""
 
 from __future__ import annotations
 
@@ -18,31 +18,31 @@ from gateway.pipeline.windows.engine import TimeWindows
 from gateway.pipeline.windows.missing import Known, Missing
 from gateway.pipeline.windows.plan import WindowPlan
 
-ROWS_TOGETHER: Final = 300  # of one question: each takes some kB while it is answered
-TOO_LONG: Final = 503  # what `failed` is told where an answer is given up
+ROWS_TOGETHER: Final = 300  # rows per query; each needs a few kB while the query runs
+TOO_LONG: Final = 503  # the code that `failed` receives if a query is aborted
 _log = logging.getLogger("gateway.windows")
 _Found: TypeAlias = dict[str, list[Bucket]]
 
 
 class History(Protocol):
-    """What is asked."""
+    """The interface for history queries."""
 
     def ask(
-        self, question: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+        self, query: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
-        """Calls one of them later; None where too many ask."""
+        """Start a query and call `done` or `failed` later. Return None if too many queries are running."""
         ...
 
 
 class _Together:
-    """What one pass over the journal answers: spans with the same beginning, of each device one time."""
+    """Missing ranges that one pass over the journal can fill: same span start, and one time range per device."""
 
     def __init__(self, first: Missing) -> None:
         self.missing: Final = [first]
         self.own_ns: Final = dict.fromkeys(_devices(first), (first.from_ns, first.to_ns))
 
     def takes(self, other: Missing) -> bool:
-        """Whether it fits in; then it is there."""
+        """Add a missing range if it is compatible, and return whether it was added."""
         first, own_ns = self.missing[0], (other.from_ns, other.to_ns)
         devices = _devices(other)
         if (first.step_ns, first.span_ns) != (other.step_ns, other.span_ns):
@@ -54,12 +54,12 @@ class _Together:
         return True
 
     def question(self) -> Question:
-        """For its first page."""
+        """Return the query for the first page."""
         names = {(tag.source.device, tag.source.points[tag.column].tag)
-                 for one in self.missing for tag in one.tags}  # fmt: skip
-        devices = self.own_ns.keys()  # few: most tags are passed over by it
-        from_ns = min([one.from_ns for one in self.missing])
-        to_ns = max([one.to_ns for one in self.missing])
+                 for gap in self.missing for tag in gap.tags}  # fmt: skip
+        devices = self.own_ns.keys()  # a small set that quickly rules out most tags
+        from_ns = min([gap.from_ns for gap in self.missing])
+        to_ns = max([gap.to_ns for gap in self.missing])
         return Question(
             wanted=lambda device, tag: device in devices and (device, tag) in names,
             from_ns=from_ns,
@@ -68,25 +68,25 @@ class _Together:
             functions=tuple([FunctionCall(name) for name in self._functions()]),
             limit=LIMIT_MAX,
             own_ns=self.own_ns,
-            # A span of which nothing was saved continues from the one before it.
+            # A span without saved state continues from the previous span.
             continues=any(missing.from_ns == missing.span_ns for missing in self.missing),
         )
 
     def _functions(self) -> Sequence[str]:
-        return sorted({tag.function for one in self.missing for tag in one.tags})
+        return sorted({tag.function for gap in self.missing for tag in gap.tags})
 
-    def put(self, found: _Found) -> None:
-        """Let the spans have the answer."""
-        places = {name: place for place, name in enumerate(self._functions())}
-        for one in self.missing:
-            known = {}
-            for tag in one.tags:
-                rows = found.get(tag.source.points[tag.column].name)
+    def put(self, buckets: _Found) -> None:
+        """Pass the query results to the spans that were missing them."""
+        function_indices = {name: index for index, name in enumerate(self._functions())}
+        for gap in self.missing:
+            by_tag = {}
+            for tag in gap.tags:
+                rows = buckets.get(tag.source.points[tag.column].name)
                 if rows:
-                    states = [row.states[places[tag.function]] for row in rows]
-                    known[tag.place] = Known(states, [row.good_ns for row in rows])
-            if known:
-                one.put(known)
+                    states = [row.states[function_indices[tag.function]] for row in rows]
+                    by_tag[tag.place] = Known(states, [row.good_ns for row in rows])
+            if by_tag:
+                gap.put(by_tag)
 
 
 def _devices(missing: Missing) -> set[str]:
@@ -94,15 +94,15 @@ def _devices(missing: Missing) -> set[str]:
 
 
 def _together(missing: Iterable[Missing]) -> Sequence[_Together]:
-    made: list[_Together] = []
-    for one in missing:
-        if not any(other.takes(one) for other in made):
-            made.append(_Together(one))
-    return made
+    groups: list[_Together] = []
+    for gap in missing:
+        if not any(other.takes(gap) for other in groups):
+            groups.append(_Together(gap))
+    return groups
 
 
 class WindowFilling(Service[WindowPlan]):
-    """One question at a time: nothing waits for the answers."""
+    """A service that backfills spans in the background, with one history query at a time."""
 
     def __init__(self, windows: Callable[[], TimeWindows | None], history: History) -> None:
         self._windows: Final = windows
@@ -110,45 +110,45 @@ class WindowFilling(Service[WindowPlan]):
         self._waiting: Final[deque[_Together]] = deque()
         self._asked: _Together | None = None
         self._give_up: Callable[[], None] | None = None
-        self._has_asked = False  # since memory was given back
+        self._has_asked = False  # since memory was last released
         self._rows_max = ROWS_TOGETHER
 
     async def start(self, section: WindowPlan) -> None:
-        """The first values tell what is missing."""
+        """Do nothing: what is missing becomes known only with the first values."""
 
-    async def reload(self, section: WindowPlan) -> bool:  # noqa: ARG002 - the windows say what is missing
-        """As `start`."""
+    async def reload(self, section: WindowPlan) -> bool:  # noqa: ARG002 - the windows report what is missing
+        """Accept the new plan; no other action is needed."""
         return True
 
     async def stop(self) -> None:
-        """What is not answered stays partial."""
+        """Cancel the queries. Spans that were not filled stay partial."""
         self._waiting.clear()
         if self._give_up is not None:
             self._give_up()
 
     def each_second(self) -> None:
-        """Ask the next."""
+        """Start the next query, if none is running."""
         windows = self._windows()
         if windows is not None and not self._waiting:
             self._waiting.extend(_together(windows.missing(self._rows_max)))
-            if self._has_asked and not self._waiting:  # the answers took room, and there are no more
+            if self._has_asked and not self._waiting:  # all queries are done, so release their memory
                 self._has_asked = False
                 give_back()
         if self._waiting and self._asked is None:
             self._has_asked = True
             self._ask(self._waiting[0], self._waiting[0].question(), {})
 
-    def _ask(self, together: _Together, question: Question, found: _Found) -> None:
+    def _ask(self, together: _Together, query: Question, buckets: _Found) -> None:
         self._asked = together
 
         def answered(page: Page) -> None:
             for row in page.rows:
                 assert isinstance(row, Bucket)
-                found.setdefault(row.point.name, []).append(row)
+                buckets.setdefault(row.point.name, []).append(row)
             if page.after:
-                self._ask(together, msgspec.structs.replace(question, after=page.after), found)
+                self._ask(together, msgspec.structs.replace(query, after=page.after), buckets)
             else:
-                together.put(found)
+                together.put(buckets)
                 self._next()
 
         def failed(code: int, reason: str) -> None:
@@ -160,15 +160,15 @@ class WindowFilling(Service[WindowPlan]):
             )
             self._next()
 
-        give_up = self._history.ask(question, done=answered, failed=failed)
-        if give_up is None:  # too many ask: again in a second
+        cancel = self._history.ask(query, done=answered, failed=failed)
+        if cancel is None:  # too many queries are running: retry in a second
             self._asked = None
-        elif self._asked is together:  # else it was answered at once
-            self._give_up = give_up
+        elif self._asked is together:  # otherwise the query completed synchronously
+            self._give_up = cancel
 
     def _ask_one_by_one(self) -> None:
-        """There is so much of the past that its reading takes too long for many devices at once."""
-        alone = [_Together(one) for together in self._waiting for one in together.missing]
+        """Split the queued queries, because reading the history for many devices at once takes too long."""
+        alone = [_Together(gap) for together in self._waiting for gap in together.missing]
         self._waiting.clear()
         self._waiting.extend(alone)
         self._rows_max, self._asked, self._give_up = 1, None, None

@@ -1,4 +1,4 @@
-"""Rows of a source, and how one column of them is added to the tags that aggregate it."""
+"""The rows of a source, and the aggregation of one column into the tags that use it."""
 
 from __future__ import annotations
 
@@ -14,23 +14,23 @@ from gateway.core.time_functions import State, Times
 from gateway.pipeline.windows.running import RunningTag
 
 Cell: TypeAlias = tuple[Value, Quality, bool]
-"""One column of one row, and whether the value is new or only holds from an earlier row."""
+"""One column of one row, and whether the value is new or carried over from an earlier row."""
 _pack: Final = msgspec.msgpack.Encoder().encode
 _unpack: Final = msgspec.msgpack.Decoder(list[Any]).decode
 
 
 class Row(NamedTuple):
-    """What a source said at one moment."""
+    """The values of a source at one moment."""
 
     from_ns: int  # monotonic
-    read_ns: int  # when it was read: before `from_ns`, where it holds from the span before
-    packed: bytes | Sequence[Value]  # a tenth of the memory of numbers that nobody else has any more
+    read_ns: int  # read time; earlier than `from_ns` if carried over from the previous span
+    packed: bytes | Sequence[Value]  # packed, it takes a tenth of the memory of unshared number objects
     quality: Quality | Sequence[Quality]
-    recorded: frozenset[int] | None  # columns that are new with it; None: all
+    recorded: frozenset[int] | None  # columns that are new in this row; None means all
 
     @property
     def values(self) -> Sequence[Value]:
-        """By column."""
+        """The unpacked values, by column."""
         return _unpack(self.packed) if isinstance(self.packed, bytes) else self.packed
 
     def cell(self, column: int, value: Value) -> Cell:
@@ -43,14 +43,14 @@ def packed(values: Sequence[Value]) -> bytes | Sequence[Value]:
     """Return values for `Row.packed`."""
     try:
         return _pack(values)
-    except (OverflowError, UnicodeEncodeError):  # an integer beyond 64 bits, half a character
+    except (OverflowError, UnicodeEncodeError):  # an integer beyond 64 bits, or a lone surrogate
         return values
 
 
 def fold_cells(
     tags: Sequence[RunningTag], cells: Iterable[Cell], times: Times, *, is_whole: bool, may_be_nan: bool
 ) -> None:
-    """Add the good values. `is_whole`: no value went stale before the next one."""
+    """Add the good values to the tags. `is_whole` is true if no value went stale before the next one."""
     values, recorded, positions = [], [], []
     quality: Quality = 0
     for position, ((value, quality, is_new), length) in enumerate(zip(cells, times.seconds, strict=True)):
@@ -79,7 +79,7 @@ def fold(
 ) -> None:
     """Add good values. Each function is calculated once, however many tags use it."""
     numbers = values, times, recorded
-    if may_be_nan and math.isnan(sum(values)):  # NaN is counted, and nothing else
+    if may_be_nan and math.isnan(sum(values)):  # NaN is counted but excluded from other aggregates
         numbers = _without_nan(values, times, recorded)
         for tag in tags:
             tag.is_partial = True

@@ -25,7 +25,10 @@ class InterruptedSpan:
         saved: Mapping[int, Saved],
         publish: Callable[[Mapping[int, SpanResult]], None],
     ) -> None:
-        """`saved`: by column. `publish` gets the results that differ from those of the saved state."""
+        """`saved` is keyed by column.
+
+        `publish` receives the results that differ from those of the saved state.
+        """
         self._plan: Final = plan
         self._start_ns, self._end_ns = bounds_ns
         self._states: Final[dict[int, State]] = {}
@@ -52,12 +55,12 @@ class InterruptedSpan:
 
     def _fill(self, history: Mapping[int, Known]) -> None:
         results = {}
-        for column, known in history.items():
+        for column, stored in history.items():
             tag, point = self._plan.tags[column], self._plan.layout.points[column]
             function, saved = FUNCTIONS[tag.function], self._states.get(column)
             old, new = (
                 result(tag, point, function, state, 0, is_whole=False)
-                for state in (saved, joined(function, saved, known.states[0]))
+                for state in (saved, joined(function, saved, stored.states[0]))
             )
             if new != old:
                 results[column] = told_of(*new, self._start_ns)

@@ -1,7 +1,7 @@
-"""Spans that stay open for values that come late: `{expr: hours(running), every: 1h, late: 2h}`.
+"""Spans that stay open for late values: `{expr: hours(running), every: 1h, late: 2h}`.
 
-Each value is put where its time says, as the history does it. That costs more than folding whole scans: only
-tags with `late` do it.
+Each value is placed by its timestamp, as in the history. That costs more than aggregating whole scans, so
+only tags with `late` do it.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ from gateway.pipeline.windows.saved import (
     told_of,
 )
 
-AGAIN_NS: Final = NS_PER_S  # late values come in bursts: so long a span waits before it is told again
+AGAIN_NS: Final = NS_PER_S  # delay before a span is republished, because late values arrive in bursts
 
 
 class LateGroup:
-    """Tags with the same spans by `every`. Times that are not said to be monotonic are the wall's."""
+    """Tags with the same `every` and `late`. Times are wall-clock times unless marked as monotonic."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class LateGroup:
         of_spans: Mapping[Layout, float],
         holds_ns: Mapping[Layout, int],
     ) -> None:
-        """`of_spans` and `holds_ns`: as in `WindowPlan`."""
+        """`of_spans` and `holds_ns` are as in `WindowPlan`."""
         self.plan: Final = plan
         self._zone: Final = zone
         self._of_spans: Final = of_spans
@@ -61,13 +61,14 @@ class LateGroup:
         self._tags: Final[dict[Layout, dict[int, list[int]]]] = {}  # columns of the group, by source
         for column, tag in enumerate(plan.tags):
             self._tags.setdefault(plan.sources[tag.source], {}).setdefault(tag.column, []).append(column)
-        self._held: dict[int, Sample] = {}  # by column of the group: what holds now
-        self._quality: dict[int, Quality] = {}  # of what a tag is made of, last
-        self._spans: deque[OpenSpan] = deque()  # the newest last
-        self._changed_ns = NEVER_NS  # when a finished span is told again
+        self._held: dict[int, Sample] = {}  # current input sample, by group column
+        self._quality: dict[int, Quality] = {}  # latest input quality, by group column
+        self._spans: deque[OpenSpan] = deque()  # newest last
+        self._changed_ns = NEVER_NS  # when a finished span is next republished
         self._told: dict[int, SpanResult] = {}
-        self._spans_until_ns: dict[int, int] = {}  # beginnings of spans that another run knew
-        self._first_ns: dict[int, int] = {}  # of first values; until the history was asked what was before
+        self._spans_until_ns: dict[int, int] = {}  # start of the last inner span that a previous run included
+        # times of the first values, until the history is queried for the time before
+        self._first_ns: dict[int, int] = {}
         self._from_history: Collection[int] = ()  # columns whose next span continues from the history
         self.next_ns = 0
         self._begin(wall_ns)
@@ -75,16 +76,16 @@ class LateGroup:
 
     @property
     def start_ns(self) -> int:
-        """Of the span under way."""
+        """The start of the current span."""
         return self._spans[-1].start_ns
 
     @property
     def end_ns(self) -> int:
-        """Of the same."""
+        """The end of the current span."""
         return self._spans[-1].end_ns
 
     def rest(self) -> None:
-        """It has no tags that could: late values may come at any time."""
+        """Do nothing: the tags cannot be packed, because late values may arrive at any time."""
 
     def _begin(self, wall_ns: int, *, is_partial: bool = False) -> None:
         assert self.plan.every is not None
@@ -110,7 +111,7 @@ class LateGroup:
                 )
 
     def _state(self, span: OpenSpan, column: int, until_ns: int) -> tuple[State, int]:
-        """Return all that is known of a tag up to a time, and for how many ns it had no value."""
+        """Return the state of a tag up to a time, and the number of ns for which it had no value."""
         function = FUNCTIONS[self.plan.tags[column].function]
         state, missing_ns = span.values[column].state(until_ns)
         before = joined(function, span.carried.get(column), span.before.get(column))
@@ -119,12 +120,12 @@ class LateGroup:
     def _span(self, start_ns: int, end_ns: int, *, is_partial: bool) -> OpenSpan:
         values: list[SpanValues] = []
         for column, (tag, point) in enumerate(zip(self.plan.tags, self.plan.layout.points, strict=True)):
-            source, held = self.plan.sources[tag.source], self._held.get(column)
+            source, current = self.plan.sources[tag.source], self._held.get(column)
             if source in self._of_spans:
                 values.append(ToldValues(tag, start_ns, end_ns, self._of_spans[source]))
                 continue
             holds_ns = self._holds_ns.get(source, 0)
-            values.append(ReadValues(tag, point, start_ns, end_ns, holds_ns=holds_ns, held=held))
+            values.append(ReadValues(tag, point, start_ns, end_ns, holds_ns=holds_ns, held=current))
         return OpenSpan(start_ns, end_ns, values, is_partial=is_partial)
 
     def _is_of_spans(self, column: int) -> bool:
@@ -133,29 +134,31 @@ class LateGroup:
     def _plan_next(self) -> None:
         self.next_ns = min(self._spans[-1].end_ns, self._changed_ns)
 
-    # What comes in
+    # Input
 
     def take(self, batch: Batch) -> None:
-        """Values of one of the sources."""
+        """Process a batch from one of the sources."""
         tags = self._tags[batch.layout]
-        for row, place in enumerate(range(len(batch.values)) if batch.columns is None else batch.columns):
-            if place in tags:
-                sample = _sample(batch, row, place)
-                for column in tags[place]:
+        for row, source_column in enumerate(
+            range(len(batch.values)) if batch.columns is None else batch.columns
+        ):
+            if source_column in tags:
+                sample = _sample(batch, row, source_column)
+                for column in tags[source_column]:
                     self._take(column, sample)
 
     def _take(self, column: int, sample: Sample) -> None:
         if sample.time_ns <= self._spans_until_ns.get(column, -1):
             return
-        held = self._held.get(column)
-        reaches_ns = sample.time_ns if held is None else min(held.time_ns, sample.time_ns)
-        if (held is None or column in self._first_ns) and not self._is_of_spans(column):
+        current = self._held.get(column)
+        reaches_ns = sample.time_ns if current is None else min(current.time_ns, sample.time_ns)
+        if (current is None or column in self._first_ns) and not self._is_of_spans(column):
             self._first_ns[column] = min(sample.time_ns, self._first_ns.get(column, NEVER_NS))
-        if held is None or sample.time_ns >= held.time_ns:
+        if current is None or sample.time_ns >= current.time_ns:
             self._held[column], self._quality[column] = sample, of_value(sample.quality)
         for span in reversed(self._spans):
             if span.end_ns <= reaches_ns:
-                break  # what it and those before it know stays
+                break  # this span and earlier ones are unaffected
             span.values[column].take(sample)
         newest = self._spans[-1]
         oldest_ns = self._spans[0].start_ns
@@ -163,21 +166,21 @@ class LateGroup:
             self._changed_ns = min(self._changed_ns, sample.received_ns + AGAIN_NS)
             self.next_ns = min(self.next_ns, self._changed_ns)
 
-    # What is told
+    # Results
 
     def due(self, wall_ns: int, monotonic_ns: int) -> Batch | None:
-        """At `next_ns` or later."""
+        """Return the next new or corrected results, if any. Call at `next_ns` or later."""
         newest = self._spans[-1]
         if newest.end_ns <= wall_ns and newest.end_ns <= self.next_ns:
-            made = self._finished(newest, wall_ns, monotonic_ns)
+            batch = self._finished(newest, wall_ns, monotonic_ns)
             has_slept = wall_ns - newest.end_ns > LOOK_NS
             self._begin(wall_ns if has_slept else newest.end_ns, is_partial=has_slept)
-            return made
+            return batch
         for span, following in pairwise(self._spans):
             if following.carried:
                 self._carry(span, following)
-            if (again := self._finished(span, wall_ns, monotonic_ns)) is not None:
-                return again
+            if (correction := self._finished(span, wall_ns, monotonic_ns)) is not None:
+                return correction
         self._changed_ns = NEVER_NS
         self._plan_next()
         return None
@@ -195,10 +198,10 @@ class LateGroup:
         return results
 
     def _finished(self, span: OpenSpan, wall_ns: int, monotonic_ns: int) -> Batch | None:
-        """What is new of it."""
+        """Return the results of a finished span that changed since they were last published, or None."""
         results = self._results(span, span.end_ns)
         before = span.told or {}
-        new = {column: one for column, one in results.items() if before.get(column) != one}
+        new = {column: outcome for column, outcome in results.items() if before.get(column) != outcome}
         span.told = results
         if self._is_latest(span):
             self._told |= {
@@ -211,13 +214,16 @@ class LateGroup:
         self._told |= results
 
     def _is_latest(self, span: OpenSpan) -> bool:
-        """Whether no later one has been told: what it says is what is shown."""
-        return all(one.start_ns <= span.start_ns or one.told is None for one in self._spans)
+        """Return whether no later span has been published, so that this span's results are the current
+        values.
+        """
+        return all(other.start_ns <= span.start_ns or other.told is None for other in self._spans)
 
     def _batch(
         self, span: OpenSpan, results: Mapping[int, tuple[Value, Quality]], wall_ns: int, monotonic_ns: int
     ) -> Batch:
-        cause = Cause.EVENT if self._is_latest(span) else Cause.HISTORY  # that is not shown
+        # a historical result does not replace the current value
+        cause = Cause.EVENT if self._is_latest(span) else Cause.HISTORY
         return Batch(
             layout=self.plan.layout,
             values=tuple([value for value, _ in results.values()]),
@@ -231,7 +237,10 @@ class LateGroup:
         )
 
     def clock_was_set(self, wall_ns: int, monotonic_ns: int) -> Iterator[Batch]:
-        """It ends a span, and neither part is whole; spans before it stay as they are."""
+        """Handle a clock change by splitting the current span.
+
+        Both parts are partial; earlier spans are unchanged.
+        """
         newest = self._spans[-1]
         until_ns = monotonic_ns + self._apart_ns
         results = {
@@ -243,23 +252,23 @@ class LateGroup:
             yield self._batch(newest, results, wall_ns, monotonic_ns)
         self._apart_ns = wall_ns - monotonic_ns
         self._held = {
-            column: msgspec.structs.replace(held, time_ns=wall_ns, received_ns=wall_ns)
-            for column, held in self._held.items()
+            column: msgspec.structs.replace(current, time_ns=wall_ns, received_ns=wall_ns)
+            for column, current in self._held.items()
         }
         self._spans.clear()
         self._changed_ns = NEVER_NS
         self._begin(wall_ns, is_partial=True)
         self._spans[-1].start_ns = wall_ns
 
-    # What is missing
+    # Backfill
 
     @property
     def has_begun(self) -> bool:
-        """Whether first values came since this was asked last."""
+        """Whether any tag received its first value since the last call of `missing`."""
         return bool(self._first_ns)
 
     def missing(self) -> Iterator[Missing]:
-        """What was before the first values; each is said once."""
+        """Yield each time range that is missing before the tags' first values, once."""
         first, self._first_ns, newest = self._first_ns, {}, self._spans[-1]
         together: dict[tuple[int, int], list[MissingTag]] = {}
         for column, to_ns in first.items():
@@ -277,16 +286,16 @@ class LateGroup:
                 put=partial(self._fill, newest),
             )
 
-    def _fill(self, span: OpenSpan, found: Mapping[int, Known]) -> None:
-        for column, known in found.items() if span.told is None else ():
+    def _fill(self, span: OpenSpan, history: Mapping[int, Known]) -> None:
+        for column, stored in history.items() if span.told is None else ():
             function = FUNCTIONS[self.plan.tags[column].function]
-            span.before[column] = joined(function, span.before.get(column), known.states[0])
-            span.filled_ns[column] = known.known_ns[0]
+            span.before[column] = joined(function, span.before.get(column), stored.states[0])
+            span.filled_ns[column] = stored.known_ns[0]
 
-    # Over reloads and restarts
+    # Reloads and restarts
 
     def adopt(self, old: LateGroup, columns: Mapping[int, int]) -> None:
-        """After a reload: tags that stay the same, by column here and there."""
+        """Carry over unchanged tags after a reload. `columns` maps new columns to those in `old`."""
         newest = self._spans.pop()
         for other in old._spans:
             is_newest = other.end_ns == newest.end_ns
@@ -309,7 +318,7 @@ class LateGroup:
         self._spans[-1].partial_columns.add(column)
 
     def counts(self, monotonic_ns: int) -> Iterator[Saved]:
-        """What is to be kept."""
+        """Yield the state of each tag, to be saved for a restart."""
         newest, until_ns = self._spans[-1], monotonic_ns + self._apart_ns
         for column, tag in enumerate(self.plan.tags):
             yield Saved(
@@ -325,12 +334,12 @@ class LateGroup:
     def _until_ns(self, column: int) -> int:
         if not self._is_of_spans(column):
             return -1
-        held = self._held.get(column)
-        return self._spans_until_ns.get(column, -1) if held is None else held.time_ns
+        current = self._held.get(column)
+        return self._spans_until_ns.get(column, -1) if current is None else current.time_ns
 
     def restore(
         self,
-        found: Mapping[int, Saved],
+        saved_tags: Mapping[int, Saved],
         wall_ns: int,
         monotonic_ns: int,
         *,
@@ -338,9 +347,11 @@ class LateGroup:
         from_history: Collection[int],
     ) -> Batch | None:
         """As `SpanGroup.restore`."""
-        self._told = last_results(found, self.plan.every, self._zone, stopped_ns=min(stopped_ns, wall_ns))
+        self._told = last_results(
+            saved_tags, self.plan.every, self._zone, stopped_ns=min(stopped_ns, wall_ns)
+        )
         saved_ns = interrupted_start(
-            found, self.plan.every, self._zone, stopped_ns=stopped_ns, wall_ns=wall_ns
+            saved_tags, self.plan.every, self._zone, stopped_ns=stopped_ns, wall_ns=wall_ns
         )
         if saved_ns is not None and saved_ns != self.start_ns:
             self._spans.clear()
@@ -348,7 +359,7 @@ class LateGroup:
             self._spans[-1].start_ns = saved_ns
             self._from_history = from_history if self.end_ns <= wall_ns else ()
         newest = self._spans[-1]
-        for column, saved in found.items():
+        for column, saved in saved_tags.items():
             self._spans_until_ns[column] = saved.spans_until_ns
             if saved.start_ns == newest.start_ns:
                 newest.before[column], newest.unknown_from_ns[column] = saved.state, saved.until_ns
@@ -358,7 +369,8 @@ class LateGroup:
 def _sample(batch: Batch, row: int, column: int) -> Sample:
     times, quality = batch.source_time_ns, batch.quality
     time_ns = times[row] if isinstance(times, tuple) else times
-    is_device_time = time_ns is not None and time_ns <= batch.received_ns  # else its clock is wrong
+    # a future timestamp means that the device's clock is wrong
+    is_device_time = time_ns is not None and time_ns <= batch.received_ns
     return Sample(
         key=(1, 0, row),
         point=batch.layout.points[column],

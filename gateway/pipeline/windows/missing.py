@@ -1,4 +1,4 @@
-"""What the history is asked for: the part of spans before the first values that came in."""
+"""Backfill requests to the history, for the part of a span before its first received value."""
 
 from __future__ import annotations
 
@@ -12,36 +12,36 @@ from gateway.core.time_functions import State
 
 
 class MissingTag(NamedTuple):
-    """Where a tag of the group has its values from."""
+    """A tag to backfill, and the source of its values."""
 
-    place: int  # in the group
+    place: int  # column in the group
     source: Layout
-    column: int  # there
+    column: int  # column in the source
     function: str
 
 
 class Known(NamedTuple):
-    """What the history has of one tag: of each step, and for how long it is known."""
+    """The history of one tag: the state of each step, and how much of each step has data."""
 
     states: Sequence[State]
     known_ns: Sequence[int]
 
 
 Put: TypeAlias = Callable[[Mapping[int, Known]], None]
-"""By `MissingTag.place`."""
+"""A callback that receives the history, keyed by `MissingTag.place`."""
 
 
 class Missing(msgspec.Struct, frozen=True, eq=False):
-    """Of the tags of a group that miss the same time, by the clock on the wall."""
+    """A wall-clock time range that is missing for some tags of a group."""
 
     tags: Sequence[MissingTag]
     from_ns: int
     to_ns: int
-    step_ns: int  # the last one may be shorter; 0: all of it is one
-    span_ns: int  # the beginning of the span, which groups have in common whatever each of them misses
+    step_ns: int  # the last step may be shorter; 0 means a single step
+    span_ns: int  # start of the span, which groups share even if they lack different ranges
     put: Put
 
     @property
     def steps(self) -> int:
-        """How many."""
+        """The number of steps in the range."""
         return -((self.from_ns - self.to_ns) // self.step_ns) if self.step_ns else 1

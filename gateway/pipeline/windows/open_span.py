@@ -1,4 +1,4 @@
-"""What is known of tags in one span that stays open for late values."""
+"""The state of tags in a span that stays open for late values."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from gateway.pipeline.windows.saved import NEVER_NS
 
 
 class SpanValues(Protocol):
-    """What is known of one tag in one span."""
+    """The state of one tag in one span."""
 
     def take(self, sample: Sample) -> None:
-        """One value of what it is made of."""
+        """Add one input sample."""
         ...
 
     def state(self, until_ns: int) -> tuple[State, int]:
-        """Up to a time, and how much of that is not known, in ns."""
+        """Return the state up to `until_ns`, and the number of ns without data."""
         ...
 
     def is_known_at_end(self) -> bool:
@@ -32,7 +32,7 @@ class SpanValues(Protocol):
 
 
 class ReadValues:
-    """Each holds until the next one."""
+    """The span state for ordinary readings, each of which is valid until the next."""
 
     def __init__(
         self, tag: WindowTag, point: Point, start_ns: int, end_ns: int, *, holds_ns: int, held: Sample | None
@@ -44,29 +44,29 @@ class ReadValues:
         self._holds_ns: Final = holds_ns
 
     def take(self, sample: Sample) -> None:
-        held, spans = self._track.held, self._spans
-        if held is not None and min(held.time_ns, sample.time_ns) >= spans.to_ns:
+        current, spans = self._track.held, self._spans
+        if current is not None and min(current.time_ns, sample.time_ns) >= spans.to_ns:
             return
-        if held is not None and self._holds_ns and sample.time_ns - held.time_ns > self._holds_ns:
-            self._track.hold_until(held.time_ns + self._holds_ns)
+        if current is not None and self._holds_ns and sample.time_ns - current.time_ns > self._holds_ns:
+            self._track.hold_until(current.time_ns + self._holds_ns)
         self._track.take(sample)
 
     def state(self, until_ns: int) -> tuple[State, int]:
-        held, until_ns = self._track.held, min(until_ns, self._spans.to_ns)
-        fresh_ns = held.time_ns + self._holds_ns if held is not None and self._holds_ns else until_ns
+        current, until_ns = self._track.held, min(until_ns, self._spans.to_ns)
+        fresh_ns = current.time_ns + self._holds_ns if current is not None and self._holds_ns else until_ns
         summary = self._track.summary(0, min(until_ns, fresh_ns))
         known_ns = summary.number_ns if isinstance(summary.held, float) else summary.good_ns  # without NaN
         return summary.states[0], until_ns - self._spans.from_ns - known_ns
 
     def is_known_at_end(self) -> bool:
-        held, end_ns = self._track.held, self._spans.to_ns
-        if held is None or held.time_ns >= end_ns:
+        current, end_ns = self._track.held, self._spans.to_ns
+        if current is None or current.time_ns >= end_ns:
             return self._track.is_covered(1)
-        return is_usable(held) and not 0 < self._holds_ns < end_ns - held.time_ns
+        return is_usable(current) and not 0 < self._holds_ns < end_ns - current.time_ns
 
 
 class ToldValues:
-    """Each is that of a whole span."""
+    """The span state for inputs that are themselves results of whole spans."""
 
     def __init__(self, tag: WindowTag, start_ns: int, end_ns: int, span_s: float) -> None:
         self._start_ns, self._end_ns = start_ns, end_ns
@@ -76,7 +76,8 @@ class ToldValues:
         if self._start_ns <= sample.time_ns < self._end_ns:
             self._spans.take(sample.time_ns, sample.value, sample.quality)
 
-    def state(self, until_ns: int) -> tuple[State, int]:  # noqa: ARG002 - what ends later is not told yet
+    # spans that end later are not published yet
+    def state(self, until_ns: int) -> tuple[State, int]:  # noqa: ARG002
         return self._spans.state(), 0 if self._spans.are_whole else NEVER_NS
 
     def is_known_at_end(self) -> bool:
@@ -84,22 +85,23 @@ class ToldValues:
 
 
 class OpenSpan:
-    """One span, with all tags of the group."""
+    """One span with the state of all tags of the group."""
 
     def __init__(self, start_ns: int, end_ns: int, values: list[SpanValues], *, is_partial: bool) -> None:
         self.start_ns = start_ns
         self.end_ns: Final = end_ns
         self.values: Final = values
-        self.before: Final[dict[int, State]] = {}  # by column: what another run, or the history, knew
+        self.before: Final[dict[int, State]] = {}  # by column: state from a previous run or the history
         self.carried: Final[dict[int, State]] = {}  # by column: from the previous span
-        self.filled_ns: Final[dict[int, int]] = {}  # how much the history knew
-        self.unknown_from_ns: Final[dict[int, int]] = {}  # after `before`
-        self.is_partial = is_partial  # values of spans may be missing
-        self.partial_columns: Final[set[int]] = set()  # their input was redefined within the span
-        self.told: dict[int, tuple[Value, Quality]] | None = None  # by column, once it has ended
+        self.filled_ns: Final[dict[int, int]] = {}  # by column: time covered by the history
+        self.unknown_from_ns: Final[dict[int, int]] = {}  # by column: end of the time that `before` covers
+        self.is_partial = is_partial  # results of inner spans may be missing
+        self.partial_columns: Final[set[int]] = set()  # columns whose input was redefined within the span
+        # published results by column, once the span has ended
+        self.told: dict[int, tuple[Value, Quality]] | None = None
 
     def take_over(self, column: int, other: OpenSpan, before: int) -> None:
-        """After a reload: what another object for the same span knew of a tag."""
+        """Copy a tag's state from column `before` of `other`, the same span before a reload."""
         self.values[column] = other.values[before]
         self.before[column] = other.before.get(before)
         self.carried[column] = other.carried.get(before)

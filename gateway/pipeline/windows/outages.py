@@ -20,7 +20,7 @@ from gateway.pipeline.journal.buckets import LONG_AGO_NS
 from gateway.pipeline.journal.span_summary import is_outage
 from gateway.pipeline.windows.running import RunningTag
 
-EVENTS_MAX: Final = 100_000  # of one tag, until the next result; further ones count without a duration
+EVENTS_MAX: Final = 100_000  # per tag, until the next result; further events count without a duration
 
 
 class Event(NamedTuple):
@@ -32,7 +32,7 @@ class Event(NamedTuple):
 
 
 class Outage(msgspec.Struct):
-    """A time in which one column had no value."""
+    """A period in which one column had no value."""
 
     start_ns: int  # `LONG_AGO_NS`: since before the gateway started
     after_ns: int  # the time of the last value before it; an outage is often noticed late
@@ -40,13 +40,13 @@ class Outage(msgspec.Struct):
     events: list[Event] = []
 
     def fill(self, tags: Sequence[RunningTag], apart_ns: int) -> None:
-        """Add the events to the spans under way. `apart_ns`: wall clock minus monotonic clock."""
+        """Add the events to the current spans. `apart_ns` is the wall clock minus the monotonic clock."""
         assert self.end_ns is not None
         self.events.sort(key=attrgetter("at_ns"))
         ends = [*(event.at_ns for event in self.events[1:]), self.end_ns]
         for tag in tags:
             from_ns = max(self.start_ns, tag.begins_ns)
-            if tag.unknown_from_ns is not None:  # the previous run knew the time before it
+            if tag.unknown_from_ns is not None:  # the previous run covered the time before this
                 from_ns = max(from_ns, tag.unknown_from_ns - apart_ns)
             values, seconds, begins, recorded = [], [], [], []
             for (at_ns, value, quality), end_ns in zip(self.events, ends, strict=True):
@@ -71,13 +71,14 @@ class Outages:
 
     def __init__(self) -> None:
         self._latest: Final[dict[int, Outage | None]] = {}  # None: it has been filled
-        self._waiting: list[tuple[int, Outage]] = []  # those with events
+        self._waiting: list[tuple[int, Outage]] = []  # outages that have events
         self.open: Final[set[int]] = set()  # columns without a value now
-        self.unsplit: list[tuple[int, int]] = []  # (end, column) of those whose end is not folded yet
+        # (end, column) of outages whose end has not been aggregated yet
+        self.unsplit: list[tuple[int, int]] = []
         self.first_scan_ns: int | None = None
 
     def adopt(self, old: Outages, columns: Mapping[int, int]) -> None:
-        """Continue the outages of another layout. `columns`: its columns, by the column here."""
+        """Carry over the outages of another layout. `columns` maps new columns to those in `old`."""
         moved = {before: column for column, before in columns.items()}
         for before, column in moved.items():
             if before in old._latest:
@@ -89,7 +90,7 @@ class Outages:
         self.unsplit += [(end_ns, moved[before]) for end_ns, before in old.unsplit if before in moved]
 
     def note(self, column: int, at_ns: int, quality: Quality, *, previous_ns: int) -> None:
-        """Note a current value. `previous_ns`: the time of the one before it, or `LONG_AGO_NS`."""
+        """Record a current value. `previous_ns` is the time of the previous value, or `LONG_AGO_NS`."""
         is_first = previous_ns == LONG_AGO_NS
         if column not in self.open and (is_first or is_outage(quality)):
             self._latest[column] = Outage(LONG_AGO_NS if is_first else at_ns, previous_ns)

@@ -1,6 +1,8 @@
-"""States of many tags over time in little room: what all tags with a function have in common is there once.
+"""Compact encoding for the states of many window tags.
 
-These are mostly the times, which follow from when a device was read.
+Fields shared by all tags with a function are stored once.
+
+These are mostly the times, which depend on when a device was read.
 """
 
 from __future__ import annotations
@@ -16,86 +18,91 @@ from gateway.core.time_functions import Function, State, joined
 from gateway.pipeline.windows.plan import WindowTag
 
 Places: TypeAlias = tuple[tuple[int, ...], ...]
-"""Of the tags with each function."""
+"""The indices of the tags, grouped by function."""
 _encode: Final = msgspec.msgpack.Encoder().encode
 _unpack: Final = msgspec.msgpack.Decoder(list[tuple[bool, list[Any]]]).decode
 
 
 @lru_cache(maxsize=64)
 def places_of(tags: tuple[WindowTag, ...]) -> Places:
-    """Devices of a template share it."""
+    """Return the tag indices grouped by function. Cached, because devices of one template share them."""
     return places_by_function([tag.function for tag in tags])
 
 
 def places_by_function(functions: Iterable[str]) -> Places:
-    """The same by the functions of the tags."""
-    found: dict[str, list[int]] = {}
-    for place, name in enumerate(functions):
-        found.setdefault(name, []).append(place)
-    return tuple(map(tuple, found.values()))
+    """Return the tag indices grouped by function, given each tag's function name."""
+    by_function: dict[str, list[int]] = {}
+    for index, name in enumerate(functions):
+        by_function.setdefault(name, []).append(index)
+    return tuple(map(tuple, by_function.values()))
 
 
-def pack_states(states: Sequence[State], places: Places) -> bytes:
-    """Raises `OverflowError` where an integer has more than 64 bits."""
-    return _pack([_packed([states[place] for place in own]) for own in places])
+def pack_states(states: Sequence[State], groups: Places) -> bytes:
+    """Encode the states compactly. Raises `OverflowError` if an integer has more than 64 bits."""
+    return _pack([_packed([states[index] for index in indices]) for indices in groups])
 
 
 def _pack(functions: list[tuple[bool, Sequence[Any]]]) -> bytes:
-    """A copy: what the encoder gives keeps the room that it had for growing, up to half as much again."""
+    """Encode and copy the result, because the encoder's buffer has up to 50% spare capacity."""
     return bytes(memoryview(_encode(functions)))
 
 
 def _packed(states: list[State]) -> tuple[bool, Sequence[Any]]:
-    """Whether these are fields, each a value for all or one for each tag; else states."""
-    known = [state for state in states if state is not None]
-    if len(known) < len(states):
-        return False, states if known else ()
-    fields = zip(*known, strict=True)
-    return True, [(one[0],) if one.count(one[0]) == len(one) else one for one in fields]
+    """Return (True, fields), each field with one shared value or one per tag, or (False, states) if any is
+    None.
+    """
+    present = [state for state in states if state is not None]
+    if len(present) < len(states):
+        return False, states if present else ()
+    fields = zip(*present, strict=True)
+    return True, [(field[0],) if field.count(field[0]) == len(field) else field for field in fields]
 
 
-def unpack_states(packed: bytes, places: Places) -> list[State]:
-    """As they were; what was a list or a tuple within a state is a list."""
-    return _placed(_unpacked(packed, places), places)
+def unpack_states(packed: bytes, groups: Places) -> list[State]:
+    """Decode packed states. Lists and tuples within a state both become lists."""
+    return _placed(_unpacked(packed, groups), groups)
 
 
-def _placed(found: Iterable[Iterable[State]], places: Places) -> list[State]:
-    states: list[State] = [None] * sum(map(len, places))
-    for own, made in zip(places, found, strict=True):
-        for place, state in zip(own, made, strict=True):
-            states[place] = state
+def _placed(grouped_states: Iterable[Iterable[State]], groups: Places) -> list[State]:
+    states: list[State] = [None] * sum(map(len, groups))
+    for indices, group_states in zip(groups, grouped_states, strict=True):
+        for index, state in zip(indices, group_states, strict=True):
+            states[index] = state
     return states
 
 
-def _unpacked(packed: bytes, places: Places) -> Iterator[Iterable[State]]:
-    """By function."""
-    for own, (are_fields, given) in zip(places, _unpack(packed), strict=True):
+def _unpacked(packed: bytes, groups: Places) -> Iterator[Iterable[State]]:
+    """Yield the decoded states of each function's tags."""
+    for indices, (are_fields, stored) in zip(groups, _unpack(packed), strict=True):
         if are_fields:
-            yield zip(*[repeat(one[0], len(own)) if len(one) == 1 else one for one in given], strict=True)
-        elif given:
-            yield [None if state is None else tuple(state) for state in given]
+            yield zip(
+                *[repeat(field[0], len(indices)) if len(field) == 1 else field for field in stored],
+                strict=True,
+            )
+        elif stored:
+            yield [None if state is None else tuple(state) for state in stored]
         else:
-            yield repeat(None, len(own))
+            yield repeat(None, len(indices))
 
 
 def join_states(
-    packed: bytes, places: Places, newer: Sequence[list[State]], functions: Sequence[Function]
+    packed: bytes, groups: Places, newer: Sequence[list[State]], functions: Sequence[Function]
 ) -> bytes | list[State]:
-    """What followed, by function, is added to what is known of each tag.
+    """Merge newer states, grouped by function, into the packed states.
 
-    Not packed, as `unpack_states` has them, where an integer has more than 64 bits.
+    If an integer has more than 64 bits, return them unpacked, in the form of `unpack_states`.
     """
     together = [
         _joined(function, list(older), new)
-        for function, older, new in zip(functions, _unpacked(packed, places), newer, strict=True)
+        for function, older, new in zip(functions, _unpacked(packed, groups), newer, strict=True)
     ]
     try:
         return _pack([_packed(states) for states in together])
     except OverflowError:
-        return _placed(together, places)
+        return _placed(together, groups)
 
 
 def _joined(function: Function, older: list[State], newer: list[State]) -> list[State]:
     if None in older or None in newer:
-        return [joined(function, *both) for both in zip(older, newer, strict=True)]
+        return [joined(function, *pair) for pair in zip(older, newer, strict=True)]
     return list(map(function.join, older, newer))

@@ -1,4 +1,4 @@
-"""Tags over time of a site, as the engine gets them."""
+"""The compiled time-window tags of a site, as input for the engine."""
 
 from __future__ import annotations
 
@@ -17,65 +17,65 @@ from gateway.pipeline.translate.expression import Kind, compile_expression
 from gateway.pipeline.windows.stored_arguments import Derived
 
 _ITSELF: Final = compile_expression("value", value=Kind.FLOAT)
-OF_READINGS: Final = ("count", "first")  # functions for which a reading without a change matters
-SLIDES: Final = 60  # of `over`: how often it is said anew while it passes
-SO_FAR_NS: Final = 10 * NS_PER_S  # how often an unfinished span is told
+OF_READINGS: Final = ("count", "first")  # functions for which unchanged readings matter
+SLIDES: Final = 60  # number of steps in which an `over` window advances by its length
+SO_FAR_NS: Final = 10 * NS_PER_S  # how often an unfinished span is published
 
 
 class ValuePosition(NamedTuple):
-    """Where a value is."""
+    """The layout and column of a value."""
 
     layout: Layout
     column: int
 
 
 class WindowTag(msgspec.Struct, frozen=True, kw_only=True):
-    """What one of these tags says: the same object for all devices of a template."""
+    """The definition of a time-window tag. All devices of a template share one object."""
 
     function: str
-    argument: float = 0.0  # of `percentile`, `until` and `stuck`
-    source: int  # which one of the group's
-    column: int  # there
-    inside: str  # what stands in the function
-    text: str  # by which it is the same as before
-    below: str = "uncertain"  # what it is out of its range
+    argument: float = 0.0  # for `percentile`, `until` and `stuck`
+    source: int  # index in the group's sources
+    column: int  # column in that source
+    inside: str  # source text inside the function call
+    text: str  # identifies the definition across reloads and restarts
+    below: str = "uncertain"  # handling of a result that is out of range
     above: str = "uncertain"
 
-    def fitted(self, point: Point, made: Value, quality: Quality) -> Made:
-        """A result as the point shows it."""
-        return TagExpression(point, ValueType.FLOAT, _ITSELF, self.below, self.above).fitted(made, quality)
+    def fitted(self, point: Point, value: Value, quality: Quality) -> Made:
+        """Convert a result to the point's type and apply its range."""
+        return TagExpression(point, ValueType.FLOAT, _ITSELF, self.below, self.above).fitted(value, quality)
 
 
 class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
-    """Tags of a device with the same spans: by `every`, `over_ns` or `condition`."""
+    """Tags of one device that share spans, defined by `every`, `over_ns` or `condition`."""
 
     layout: Layout
     sources: tuple[Layout, ...]
     tags: tuple[WindowTag, ...]  # by column of `layout`
     every: Every | None = None
     over_ns: int = 0
-    condition: ValuePosition | None = None  # a span is as long as it is true
+    condition: ValuePosition | None = None  # a span lasts while this value is true
     so_far: bool = False
-    late_ns: int = 0  # for so long a finished span is told again
-    said: str  # `every 15m`
+    late_ns: int = 0  # how long a finished span can still be corrected
+    said: str  # description, such as `every 15m`
 
     def named_tags(self) -> Iterator[tuple[Point, WindowTag]]:
-        """By column."""
+        """Return each point with its window tag, in column order."""
         return zip(self.layout.points, self.tags, strict=True)
 
     @property
     def is_of_spans(self) -> bool:
-        """Whether each value is that of a finished span."""
+        """Whether each value is the result of a finished span."""
         return not (self.over_ns or self.so_far)
 
     @property
     def step_ns(self) -> int:
-        """Of `over`: how far it moves at once."""
+        """The step by which an `over` window advances."""
         return max(NS_PER_S, self.over_ns // SLIDES // NS_PER_S * NS_PER_S)
 
     @property
     def told_every_ns(self) -> int:
-        """About how often there is a new value; 0 where nobody knows."""
+        """The approximate interval between results, or 0 if it is unknown."""
         if self.over_ns:
             return self.step_ns
         if self.every is None:
@@ -89,14 +89,17 @@ def _no_definition(_point: Point) -> None:
 
 
 class WindowPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """All of them, each behind those that it is made of."""
+    """All window groups, each ordered after those on which it depends."""
 
     groups: tuple[WindowGroup, ...] = ()
-    holds_ns: Mapping[Layout, int] = {}  # how long a value of a source is fresh; 0: until the next one
-    of_spans: Mapping[Layout, float] = {}  # sources whose values are each of a whole span, of so many seconds
-    recorded: Mapping[Layout, Collection[int]] = {}  # columns of sources that the history has
-    counted: Mapping[Layout, Collection[int]] = {}  # polled columns under a function of `OF_READINGS`
-    recorded_each_scan: Mapping[Layout, Collection[int]] = {}  # those of which it has every reading
+    holds_ns: Mapping[Layout, int] = {}  # how long a source's value stays fresh; 0 means until the next value
+    # sources whose values are results of whole spans, with the span length in seconds
+    of_spans: Mapping[Layout, float] = {}
+    recorded: Mapping[Layout, Collection[int]] = {}  # source columns that the history records
+    counted: Mapping[Layout, Collection[int]] = {}  # polled columns that a function in `OF_READINGS` uses
+    # columns for which the history records every reading
+    recorded_each_scan: Mapping[Layout, Collection[int]] = {}
     derived: Mapping[Layout, Sequence[Derived]] = {}  # calculated sources, by the layout of their input
-    definition: Callable[[Point], object] = _no_definition  # the configuration that determines its value
+    # returns the configuration that determines a point's value
+    definition: Callable[[Point], object] = _no_definition
     zone: tzinfo

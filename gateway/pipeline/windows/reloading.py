@@ -32,14 +32,14 @@ class PreviousSources:
 
     def origins(self, layout: Layout, plan: WindowPlan) -> Origins:
         """Find the points of a new layout. The value of a point that was redefined is not carried over."""
-        found: dict[Source, dict[int, int]] = {}
+        origins_by_source: dict[Source, dict[int, int]] = {}
         for source in self._by_device.get(layout.device, ()):
             for column, point in enumerate(layout.points):
                 old = source.layout.index.get(point.tag)
                 if old is None or not source.follows(old):
                     continue
-                found.setdefault(source, {})
+                origins_by_source.setdefault(source, {})
                 is_same_type = point.type is source.layout.points[old].type
                 if is_same_type and plan.definition(point) == self._plan.definition(point):
-                    found[source][column] = old
-        return found
+                    origins_by_source[source][column] = old
+        return origins_by_source

@@ -1,4 +1,4 @@
-"""Tags over time that nobody needs at the moment: packed, in a tenth of their room."""
+"""Packs idle time-window tags into a tenth of their usual memory."""
 
 from __future__ import annotations
 
@@ -26,21 +26,22 @@ _unpacked: Final = msgspec.msgpack.Decoder(list[State]).decode
 _standing: Final = attrgetter(*SpanProgress._fields)
 _Of: TypeAlias = Callable[[Sequence[Any], Times, Sequence[Any]], State]
 Folded: TypeAlias = dict[_Of, State]
-"""By what folds it: `Function.of`."""
+"""Aggregated states, keyed by the `Function.of` that computed them."""
 
 
 class RunningTags:
-    """Those of a group. There may be 100,000 on a site: between two looks they rest."""
+    """The running tags of a group. A site may have 100,000, so they stay packed while they are not in use."""
 
-    def __init__(self, tags: Sequence[WindowTag], made: list[RunningTag]) -> None:
-        """`made`: of each of the tags."""
+    def __init__(self, tags: Sequence[WindowTag], running_tags: list[RunningTag]) -> None:
+        """`running_tags` has the running state of each tag."""
         self._tags: Final = tags
-        self._awake: list[RunningTag] | None = made
-        self._standings: list[SpanProgress] = []  # most tags of a group have one and the same …
-        self._which = b""  # … or one of these
-        self._befores = b""  # empty where nothing is known of before
+        self._awake: list[RunningTag] | None = running_tags
+        # the distinct progress values; most tags of a group share one
+        self._standings: list[SpanProgress] = []
+        self._which = b""  # packed index into `_standings` for each tag; empty if all share one
+        self._befores = b""  # packed earlier states; empty if there are none
         self._states = b""
-        self._can_rest: Final = not any(isinstance(one, LongRunningTag) for one in made)
+        self._can_rest: Final = not any(isinstance(running, LongRunningTag) for running in running_tags)
         self._has_one_source: Final = not any(tag.source for tag in tags)
         self._to_fold: Final = _to_fold(tuple(tags))
         self._by_function: Final = _by_function(tuple(tags))
@@ -48,7 +49,7 @@ class RunningTags:
 
     @property
     def awake(self) -> list[RunningTag]:
-        """By column; the same list until they rest."""
+        """The unpacked tags by column. The list stays the same until they are packed again."""
         if self._awake is None:
             self._awake = self._made(unpack_states(self._states, self._places))
         return self._awake
@@ -66,76 +67,82 @@ class RunningTags:
         return msgspec.msgpack.decode(self._which, type=list[int])
 
     def take_firsts(self) -> dict[tuple[int, int | None], list[int]]:
-        """Places of the tags whose first value came since this was asked last.
+        """Return the columns of the tags that received their first value since the last call.
 
-        By its time, and by `unknown_from_ns`. Nobody has to be awake for that.
+        The key is the time of that value and `unknown_from_ns`. The tags are not unpacked.
         """
-        found: dict[tuple[int, int | None], list[int]] = {}
+        columns: dict[tuple[int, int | None], list[int]] = {}
         if self._awake is None:
             standings = self._standings
-            if any(one.first_ns is not None for one in standings):
-                for place, which in enumerate(self._which_of()):
-                    one = standings[which]
-                    if one.first_ns is not None:
-                        found.setdefault((one.first_ns, one.unknown_from_ns), []).append(place)
-                self._standings = [one._replace(first_ns=None) for one in standings]
-            return found
-        for place, running in enumerate(self._awake):
+            if any(progress.first_ns is not None for progress in standings):
+                for index, which in enumerate(self._which_of()):
+                    progress = standings[which]
+                    if progress.first_ns is not None:
+                        columns.setdefault((progress.first_ns, progress.unknown_from_ns), []).append(index)
+                self._standings = [progress._replace(first_ns=None) for progress in standings]
+            return columns
+        for index, running in enumerate(self._awake):
             first_ns, running.first_ns = running.first_ns, None
             if first_ns is not None and running.spans is None:
-                found.setdefault((first_ns, running.unknown_from_ns), []).append(place)
-        return found
+                columns.setdefault((first_ns, running.unknown_from_ns), []).append(index)
+        return columns
 
     def packed(self) -> tuple[bytes, bytes] | None:
-        """What was known of before, and what followed, as `unpacked` takes them; None: they are awake."""
+        """Return the packed earlier and current states, as input for `unpacked`, or None if the tags are not
+        packed.
+        """
         return None if self._awake is not None else (self._befores, self._states)
 
     def rest(self) -> None:
-        """Until somebody needs them."""
+        """Pack the tags until they are needed again."""
         awake = self._awake
         if awake is None or not self._can_rest:
             return
         standings: dict[tuple[Any, ...], int] = {}
-        which = [standings.setdefault(one, len(standings)) for one in map(_standing, awake)]
+        which = [standings.setdefault(progress, len(standings)) for progress in map(_standing, awake)]
         try:
             befores, states = (
-                [one.before for one in awake],
-                pack_states([one.state for one in awake], self._places),
+                [running.before for running in awake],
+                pack_states([running.state for running in awake], self._places),
             )
             self._befores = _pack(befores) if any(befores) else b""
         except OverflowError:  # an integer beyond 64 bits
             return
-        self._standings = [SpanProgress(*one) for one in standings]
+        self._standings = [SpanProgress(*progress) for progress in standings]
         self._which = _pack(which) if len(standings) > 1 else b""
         self._states, self._awake = states, None
 
     @property
     def can_follow(self) -> bool:
-        """Whether `follow` is possible: they rest, and all are made of one source."""
+        """Whether `follow` can be used: the tags are packed and all have the same source."""
         return self._awake is None and self._has_one_source
 
     def follow(
         self,
-        known: dict[int, Folded],
+        folded: dict[int, Folded],
         values_of: Callable[[int], Sequence[Any]],
         times: Times,
         *,
         held: bool,
     ) -> None:
-        """What followed of each, all of it good: nobody has to be awake for that.
+        """Add new values, all of them good, without unpacking the tags. This is the hot path of window tags.
 
-        `known`: what was folded of each column for other groups; more is added. `held`: the first values are
-        from before. This is most of what tags over time cost.
+        `folded` caches each column's aggregates across groups and is extended. `held` is true if the first
+        values are carried over from earlier.
         """
         for column, functions in self._to_fold:
-            made, values = known.setdefault(column, {}), values_of(column)
+            states, values = folded.setdefault(column, {}), values_of(column)
             recorded = values[1:] if held else values
             for of in functions:
-                if of not in made:
-                    made[of] = of(values, times, recorded)
-        newer = [[known[column][function.of] for column in own] for function, own in self._by_function]
-        self._standings = [one._replace(quality=0) for one in self._standings]
-        together = join_states(self._states, self._places, newer, [one for one, _ in self._by_function])
+                if of not in states:
+                    states[of] = of(values, times, recorded)
+        newer = [
+            [folded[column][function.of] for column in columns] for function, columns in self._by_function
+        ]
+        self._standings = [progress._replace(quality=0) for progress in self._standings]
+        together = join_states(
+            self._states, self._places, newer, [function for function, _ in self._by_function]
+        )
         if isinstance(together, bytes):
             self._states = together
         else:
@@ -143,7 +150,7 @@ class RunningTags:
 
 
 def unpacked(befores: bytes, states: bytes, functions: Sequence[str]) -> list[State]:
-    """All that is known of each tag. `functions`: theirs."""
+    """Return the complete state of each tag from its packed states. `functions` has each tag's function name."""
     older = _unpacked(befores) if befores else repeat(None, len(functions))
     newer = unpack_states(states, places_by_function(functions))
     return [
@@ -154,18 +161,20 @@ def unpacked(befores: bytes, states: bytes, functions: Sequence[str]) -> list[St
 
 @lru_cache(maxsize=64)
 def _to_fold(tags: tuple[WindowTag, ...]) -> tuple[tuple[int, tuple[_Of, ...]], ...]:
-    """Each column with what folds it, each once. Devices of a template share it."""
-    found: dict[int, dict[_Of, bool]] = {}
+    """Return each column with its distinct aggregate functions. Cached for devices of one template."""
+    by_column: dict[int, dict[_Of, bool]] = {}
     for tag in tags:
         function = FUNCTIONS[tag.function]
-        found.setdefault(tag.column, {})[function.of] = function.is_part
-    return tuple([(column, tuple(sorted(own, key=own.__getitem__))) for column, own in found.items()])
+        by_column.setdefault(tag.column, {})[function.of] = function.is_part
+    return tuple(
+        [(column, tuple(sorted(is_part, key=is_part.__getitem__))) for column, is_part in by_column.items()]
+    )
 
 
 @lru_cache(maxsize=64)
 def _by_function(tags: tuple[WindowTag, ...]) -> tuple[tuple[Function, tuple[int, ...]], ...]:
-    """Each function with the columns of its tags, in the order of `places_of`."""
+    """Return each function with the source columns of its tags, in the order of `places_of`."""
     return tuple(
-        [(FUNCTIONS[tags[own[0]].function], tuple([tags[place].column for place in own]))
-         for own in places_of(tags)]
+        [(FUNCTIONS[tags[indices[0]].function], tuple([tags[index].column for index in indices]))
+         for indices in places_of(tags)]
     )  # fmt: skip

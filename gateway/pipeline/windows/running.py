@@ -1,4 +1,4 @@
-"""One tag over time at work: what is known of its span so far, and what it says."""
+"""The runtime state of a time-window tag in its current span, and the calculation of its result."""
 
 from __future__ import annotations
 
@@ -17,63 +17,66 @@ _NEVER_READ: Final = BAD | NOT_YET_READ
 
 
 class ToldSpans:
-    """Values that are each of a whole span, by its beginning on the wall. The same may be told again."""
+    """Results of inner spans, keyed by wall-clock start time. A result may be replaced by a correction."""
 
     def __init__(self, function: Function, span_s: float) -> None:
-        """`span_s`: how long each of them is."""
+        """`span_s` is the length of each inner span."""
         self._function: Final = function
         self._span_s: Final = span_s
         self._told: dict[int, tuple[Value, Quality]] = {}
 
     def take(self, time_ns: int, value: Value, quality: Quality) -> None:
-        """One of them."""
+        """Store the result of the inner span that starts at `time_ns`."""
         self._told[time_ns] = value, quality
 
     def forget(self, before_ns: int) -> None:
-        """Those that began before."""
-        self._told = {time_ns: one for time_ns, one in self._told.items() if time_ns >= before_ns}
+        """Discard the inner spans that started before `before_ns`."""
+        self._told = {time_ns: entry for time_ns, entry in self._told.items() if time_ns >= before_ns}
 
     @property
     def until_ns(self) -> int:
-        """The latest beginning; -1 where there is none."""
+        """The start of the latest inner span, or -1 if there is none."""
         return max(self._told, default=-1)
 
     @property
     def are_whole(self) -> bool:
-        """Whether all of each is known."""
+        """Whether every inner span is complete and good."""
         return not any(quality for _, quality in self._told.values())
 
     def state(self) -> State:
-        """Each counts once, also those that are partial."""
-        known = [
+        """Return the aggregate state. Each inner span counts once, even if it is partial."""
+        usable = [
             (time_ns, value)
             for time_ns, (value, quality) in sorted(self._told.items())
             if not quality & LEVEL_MASK or quality == PARTLY_KNOWN
         ]
-        if not known:
+        if not usable:
             return None
-        values = [value for _, value in known]
-        begins = [time_ns / NS_PER_S for time_ns, _ in known]
+        values = [value for _, value in usable]
+        begins = [time_ns / NS_PER_S for time_ns, _ in usable]
         return self._function.of(values, Times([self._span_s] * len(values), begins), values)
 
 
 def result(
     tag: WindowTag, point: Point, function: Function, state: State, quality: Quality, *, is_whole: bool
 ) -> tuple[Value, Quality]:
-    """What is shown. `quality`: of what the tag is made of, last; it says why there is nothing."""
-    made = None if state is None else function.result(state, tag.argument)
-    if made is None:
+    """Return a tag's value and quality.
+
+    `quality` is the latest input quality, which explains a missing result.
+    """
+    value = None if state is None else function.result(state, tag.argument)
+    if value is None:
         return None, worst(BAD, quality) if quality else BAD | INVALID
     is_whole = is_whole and not is_doubtful(function, state)
-    if isinstance(made, bool):
-        if not made:
-            return False, 0  # whatever else was
-        made = is_whole  # nobody knows whether it was so all the time
-    return tag.fitted(point, made, 0 if is_whole else PARTLY_KNOWN)
+    if isinstance(value, bool):
+        if not value:
+            return False, 0  # false regardless of any gaps
+        value = is_whole  # with gaps, it is unknown whether it was true throughout
+    return tag.fitted(point, value, 0 if is_whole else PARTLY_KNOWN)
 
 
 class SpanProgress(NamedTuple):
-    """Where a tag stands in its span: mostly the same for all tags of a group. See `RunningTag`."""
+    """A tag's progress in its span, usually the same for all tags of a group. See `RunningTag`."""
 
     begins_ns: int = 0
     is_partial: bool = False
@@ -84,25 +87,27 @@ class SpanProgress(NamedTuple):
 
 
 class RunningTag:
-    """By `every` or `while`, of what is read. Times by the monotonic clock, where nothing else is said.
+    """The state of an `every` or `while` tag over ordinary readings.
 
-    There may be 100,000: what only others need is in `LongRunningTag`.
+    Times are monotonic unless stated otherwise.
+
+    There may be 100,000 instances, so fields that only other tags need are in `LongRunningTag`.
     """
 
     __slots__ = (*SpanProgress._fields, "before", "function", "state", "tag")
 
-    begins_ns: int  # what happened before belongs to another span
+    begins_ns: int  # start of the span; earlier values belong to another span
     is_partial: bool
-    unknown_from_ns: int | None  # on the wall, after `before`; None: from the beginning on
-    known_from_ns: int | None  # the first value since; None: nothing is missing before
-    first_ns: int | None  # its own time, until the history was asked what was before
-    quality: Quality  # of what it is made of, last
+    unknown_from_ns: int | None  # wall-clock end of what `before` covers; None means the start of the span
+    known_from_ns: int | None  # time of the first value after that; None if nothing is missing before it
+    first_ns: int | None  # timestamp of the first value, until the history is queried for the time before
+    quality: Quality  # latest input quality
 
     spans: ToldSpans | None = None
-    spans_until_ns: int = -1  # beginnings of spans up to here are in `before`
+    spans_until_ns: int = -1  # inner spans that start up to this time are included in `before`
     sliding: Sliding | None = None
-    partials: tuple[bool, ...] = ()  # of each step of `over`, the newest last
-    span_s: float = 0.0  # as for `ToldSpans`; 0 where it is made of other values
+    partials: tuple[bool, ...] = ()  # whether each step of `over` is partial, newest last
+    span_s: float = 0.0  # as for `ToldSpans`; 0 if the inputs are not span results
 
     def __init__(
         self,
@@ -120,7 +125,7 @@ class RunningTag:
          self.known_from_ns, self.first_ns, self.quality) = standing  # fmt: skip
 
     def adopt(self, old: RunningTag) -> None:
-        """After a reload."""
+        """Carry over the state of `old` after a reload."""
         self.before, self.state, self.is_partial = old.before, old.state, old.is_partial
         self.unknown_from_ns, self.known_from_ns = old.unknown_from_ns, old.known_from_ns
         self.first_ns, self.quality = old.first_ns, old.quality
@@ -136,25 +141,30 @@ class RunningTag:
             self.known_from_ns = self.first_ns = None
 
     def _is_known_at(self, now_ns: int) -> bool:
-        """The first value can come before the end of an earlier span is noticed."""
+        """Return whether the first value had arrived by `now_ns`.
+
+        It can arrive before an earlier span is closed.
+        """
         return self.known_from_ns is None or self.known_from_ns <= now_ns
 
     def begin_anew(self) -> None:
-        """Forget what was in the time just past."""
+        """Discard the contents of the sliding window, if there is one."""
 
     def is_known_from(self, now_ns: int, time_ns: int) -> None:
-        """The first value of what it is made of. `time_ns`: as the history has it."""
+        """Record the arrival of the first input value. `time_ns` is its timestamp in the history."""
         if now_ns > self.begins_ns:
             self.known_from_ns, self.first_ns = now_ns, time_ns
             self.begin_anew()
 
     def take(self, state: tuple[Any, ...]) -> None:
-        """What followed."""
+        """Merge the state of newer values into the current state."""
         before = self.state
         self.state = state if before is None else self.function.join(before, state)
 
     def end_outage(self) -> None:
-        """Keep what was before an outage apart from what follows, so that `take_gap` can go in between."""
+        """Separate the state before an outage from what follows, so that `take_gap` can insert values in
+        between.
+        """
         if self.sliding is None and self.function.is_ordered:
             self.before, self.state = joined(self.function, self.before, self.state), None
 
@@ -167,18 +177,21 @@ class RunningTag:
         self.state = joined(self.function, state, self.state)
 
     def take_span(self, time_ns: int, value: Value, quality: Quality) -> None:
-        """The value of a whole span that began at `time_ns` on the wall."""
+        """Add the result of an inner span that started at the wall-clock time `time_ns`."""
         self.quality = quality
         if self.spans is not None and time_ns > self.spans_until_ns:
             self.spans.take(time_ns, value, quality)
 
     def slide(self, until_ns: int) -> None:
-        """One step of `over` is complete."""
+        """Advance an `over` window by one completed step."""
 
     def fill(self, states: Sequence[State], are_whole: Sequence[bool]) -> None:
-        """What was before the first value; of `over` for each step, the last one up to that value."""
+        """Add the history before the first value.
+
+        For `over` there is one state per step, the last ending at that value.
+        """
         older = joined(self.function, self.before, states[-1])
-        if self.function.is_ordered:  # stored events may still go in between
+        if self.function.is_ordered:  # stored events may still be inserted in between
             self.before = older
         else:
             self.before, self.state = None, joined(self.function, older, self.state)
@@ -186,19 +199,22 @@ class RunningTag:
             self.known_from_ns = None
 
     def whole_state(self) -> State:
-        """All that is known of the span."""
+        """Return the combined state of the whole span so far."""
         state = joined(self.function, self.before, self.state)
         return state if self.spans is None else joined(self.function, state, self.spans.state())
 
     def early_result(self, point: Point) -> tuple[Value, Quality]:
-        """Return the result of `over` between two steps. A window with room includes the step under way."""
+        """Return the result of `over` between two steps.
+
+        A window that is not yet full includes the current step.
+        """
         if self.sliding is None or self.sliding.length == len(self.partials):
             return self.result(point)
         state = joined(self.function, self.sliding.all(), self.state)
         return result(self.tag, point, self.function, state, self.quality, is_whole=False)
 
     def result(self, point: Point) -> tuple[Value, Quality]:
-        """Of what is known."""
+        """Return the value and quality for the current state."""
         if self.sliding is not None:
             state, is_whole = self.sliding.all(), not any(self.partials)
         else:
@@ -208,12 +224,12 @@ class RunningTag:
 
 
 class LongRunningTag(RunningTag):
-    """By `over`, or made of values that are each of a whole span."""
+    """The state of an `over` tag, or of a tag whose inputs are results of whole spans."""
 
     __slots__ = ("partials", "sliding", "span_s", "spans", "spans_until_ns")
 
     def __init__(self, tag: WindowTag, *, slides: int, span_s: float) -> None:
-        """`slides`: steps of `over`."""
+        """`slides` is the number of steps in an `over` window."""
         super().__init__(tag)
         self.spans = ToldSpans(self.function, span_s) if span_s else None
         self.spans_until_ns = -1
@@ -222,7 +238,7 @@ class LongRunningTag(RunningTag):
         self.span_s = span_s
 
     def adopt(self, old: RunningTag) -> None:
-        """After a reload."""
+        """Carry over the state of `old` after a reload."""
         super().adopt(old)
         self.spans, self.spans_until_ns = old.spans, old.spans_until_ns
         self.sliding, self.partials = old.sliding, old.partials
@@ -263,11 +279,13 @@ class LongRunningTag(RunningTag):
             self.state = joined(self.function, head, self.state)
             for state in older:
                 self.sliding.add(state)
-            self._are_partial([not one for one in were_whole])
+            self._are_partial([not was_whole for was_whole in were_whole])
         else:
-            known = self.partials[-self.sliding.length :]
+            recent_partials = self.partials[-self.sliding.length :]
             self.sliding.put_before(older, head)
-            self._are_partial([*(not one for one in were_whole), not is_whole, *known[1:]])
+            self._are_partial(
+                [*(not was_whole for was_whole in were_whole), not is_whole, *recent_partials[1:]]
+            )
             return
         if is_whole:
             self.known_from_ns = None
@@ -277,5 +295,5 @@ class LongRunningTag(RunningTag):
 
 
 def running_tag(tag: WindowTag, *, slides: int, span_s: float) -> RunningTag:
-    """As for `LongRunningTag`; `span_s`: 0 where it is made of other values."""
+    """Create the state object for a tag. `span_s` is 0 if its inputs are not span results."""
     return LongRunningTag(tag, slides=slides, span_s=span_s) if slides or span_s else RunningTag(tag)

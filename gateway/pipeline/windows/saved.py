@@ -1,4 +1,4 @@
-"""What is kept of tags over time for a restart. All times are those of the clock on the wall."""
+"""The state of time-window tags that is saved for a restart. All times are wall-clock times."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ NAMES: Final = "names of tags over time"
 
 
 class SpanResult(msgspec.Struct, frozen=True, array_like=True):
-    """What a finished span said."""
+    """The result of a finished span."""
 
     start_ns: int
     value: bool | int | float | None
@@ -37,26 +37,26 @@ NOTHING_TOLD: Final = SpanResult(0, None, 0)
 
 
 class Saved(msgspec.Struct, frozen=True, array_like=True):
-    """One tag. `tag` and `text` say which one, and whether it is as it was."""
+    """The saved state of one tag. `tag` identifies it, and `text` shows whether its definition has changed."""
 
-    tag: str  # of the device
+    tag: str  # tag name within the device
     text: str
-    start_ns: int  # of the span under way; `NEVER_NS`: none was
-    until_ns: int  # so far `state` goes
-    spans_until_ns: int  # beginnings of spans that are in `state`; -1: it is made of none
+    start_ns: int  # start of the current span; `NEVER_NS` if none was open
+    until_ns: int  # end of the time that `state` covers
+    spans_until_ns: int  # start of the last inner span included in `state`; -1 if there is none
     state: State
     told: SpanResult | None
 
 
 class GroupResult(msgspec.Struct, frozen=True, array_like=True):
-    """What finished spans of many tags said; what they have in common is there once."""
+    """The last results of a group's tags. A start time or quality that all share is stored once."""
 
-    start_ns: int | Sequence[int | None]  # None: none has ended
+    start_ns: int | Sequence[int | None]  # None if no span has ended
     values: Sequence[bool | int | float | None]
     quality: Quality | Sequence[Quality]
 
     def each(self) -> Iterator[SpanResult | None]:
-        """By tag."""
+        """Yield each tag's result, or None if it has none."""
         starts = repeat(self.start_ns) if isinstance(self.start_ns, int) else self.start_ns
         qualities = repeat(self.quality) if isinstance(self.quality, int) else self.quality
         for start_ns, value, quality in zip(starts, self.values, qualities, strict=False):
@@ -64,20 +64,20 @@ class GroupResult(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LastSpan(msgspec.Struct, frozen=True):
-    """What the last finished span of a group said, by column."""
+    """The results of a group's last finished span, by column."""
 
     start_ns: int
     values: Sequence[Value]
     quality: Quality | tuple[Quality, ...]
 
     def told(self, column: int) -> SpanResult:
-        """Of one tag."""
+        """Return the result of one column."""
         quality = self.quality[column] if isinstance(self.quality, tuple) else self.quality
         return told_of(self.values[column], quality, self.start_ns)
 
 
 class Names(msgspec.Struct, frozen=True, array_like=True):
-    """Which tags a group has: the same for all devices of a template."""
+    """The names, definitions and functions of a group's tags. All devices of a template share them."""
 
     tags: Sequence[str]
     texts: Sequence[str]
@@ -85,37 +85,38 @@ class Names(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Resting(msgspec.Struct, frozen=True, array_like=True):
-    """All tags of a group as they lie in memory while nobody needs them. See `Saved`."""
+    """The saved state of all tags of a group, in the packed form that they have in memory. See `Saved`."""
 
-    names: int  # as for `names_count`
+    names: int  # the number passed to `names_count`
     start_ns: int
     until_ns: int
-    befores: bytes  # both as `RunningTags.packed` has them
+    befores: bytes  # this and `states` are as `RunningTags.packed` returns them
     states: bytes
     told: GroupResult | None
 
     def each(self, names: Names) -> Iterator[Saved]:
-        """By tag."""
+        """Yield the unpacked state of each tag."""
         states = unpacked(self.befores, self.states, names.functions)
-        told = repeat(None) if self.told is None else self.told.each()
-        for tag, text, state, own in zip(names.tags, names.texts, states, told, strict=False):
-            yield Saved(tag, text, self.start_ns, self.until_ns, -1, state, own)
+        results = repeat(None) if self.told is None else self.told.each()
+        for tag, text, state, result in zip(names.tags, names.texts, states, results, strict=False):
+            yield Saved(tag, text, self.start_ns, self.until_ns, -1, state, result)
 
 
 def names_count(number: int, names: Names) -> Count:
-    """To be kept once, before the groups that refer to it by this number."""
+    """Return the record for a set of names. Store it once, before the groups that refer to it by `number`."""
     return Count(str(number), NAMES, _packed(msgspec.msgpack.encode(names)))
 
 
 def count_of(device: str, number: int, saved: Resting | Iterable[Saved]) -> Count:
-    """To be kept, of a group of tags: no tag has a space in its name."""
+    """Return the record for a group's state. Its key contains a space, so it cannot collide with a tag name."""
     if isinstance(saved, Resting):
         return Count(f"{device} {number}", RESTING, _packed(msgspec.msgpack.encode(saved)))
     return Count(f"{device} {number}", OVER_TIME, _packed(msgspec.json.encode(list(saved))))
 
 
 def _packed(data: bytes) -> str:
-    return b64encode(zlib.compress(data, 1)).decode()  # a fifth: a memory card lives by it
+    # about a fifth of the size, to reduce wear on memory cards
+    return b64encode(zlib.compress(data, 1)).decode()
 
 
 def _unpacked(text: str) -> bytes:
@@ -123,25 +124,27 @@ def _unpacked(text: str) -> bytes:
 
 
 class SavedSpans:
-    """What was kept so."""
+    """Reads the saved states of window tags from stored records."""
 
     def __init__(self, counts: Iterable[Count]) -> None:
         self._of_device: Final[dict[str, list[Count]]] = {}
         self._names: Final[dict[int, Names]] = {}
-        for one in counts:
-            if one.of == NAMES:
-                self._names[int(one.tag)] = msgspec.msgpack.decode(_unpacked(str(one.value)), type=Names)
-            elif one.of in {OVER_TIME, RESTING}:
-                self._of_device.setdefault(one.tag.partition(" ")[0], []).append(one)
+        for record in counts:
+            if record.of == NAMES:
+                self._names[int(record.tag)] = msgspec.msgpack.decode(
+                    _unpacked(str(record.value)), type=Names
+                )
+            elif record.of in {OVER_TIME, RESTING}:
+                self._of_device.setdefault(record.tag.partition(" ")[0], []).append(record)
 
     def of_device(self, device: str) -> dict[tuple[str, str], Saved]:
-        """By name and text."""
+        """Return the saved tags of a device, keyed by tag name and definition text."""
         counts = self._of_device.get(device, ())
-        return {(saved.tag, saved.text): saved for one in counts for saved in self._read(one)}
+        return {(saved.tag, saved.text): saved for record in counts for saved in self._read(record)}
 
-    def _read(self, one: Count) -> Iterable[Saved]:
-        text = str(one.value)
-        if one.of == RESTING:
+    def _read(self, record: Count) -> Iterable[Saved]:
+        text = str(record.value)
+        if record.of == RESTING:
             resting = msgspec.msgpack.decode(_unpacked(text), type=Resting)
             return resting.each(self._names[resting.names])
         return msgspec.json.decode(text if text.startswith("[") else _unpacked(text), type=list[Saved])
@@ -171,19 +174,23 @@ def last_results(
 
 
 def told_of(value: Value, quality: Quality, start_ns: int) -> SpanResult:
-    """For `Saved`."""
+    """Return a `SpanResult` to store in `Saved`. A non-numeric value becomes None."""
     return SpanResult(start_ns, _number(value), quality)
 
 
-def told_together(last: LastSpan | None, told: Mapping[int, SpanResult], count: int) -> GroupResult | None:
-    """For `Resting`: of the last finished span, or by column what was told before."""
+def told_together(last: LastSpan | None, results: Mapping[int, SpanResult], count: int) -> GroupResult | None:
+    """Return the results to store in `Resting`: those of the last finished span, or else the earlier ones by
+    column.
+    """
     if last is not None:
         return GroupResult(last.start_ns, [_number(value) for value in last.values], last.quality)
-    if not told:
+    if not results:
         return None
-    own = [told.get(column, NOTHING_TOLD) for column in range(count)]
-    starts = [None if one is NOTHING_TOLD else one.start_ns for one in own]
-    return GroupResult(starts, [one.value for one in own], [one.quality for one in own])
+    by_column = [results.get(column, NOTHING_TOLD) for column in range(count)]
+    starts = [None if result is NOTHING_TOLD else result.start_ns for result in by_column]
+    return GroupResult(
+        starts, [result.value for result in by_column], [result.quality for result in by_column]
+    )
 
 
 def _number(value: Value) -> bool | int | float | None:
@@ -191,19 +198,19 @@ def _number(value: Value) -> bool | int | float | None:
 
 
 def told_again(
-    layout: Layout, told: Mapping[int, SpanResult], wall_ns: int, monotonic_ns: int
+    layout: Layout, results: Mapping[int, SpanResult], wall_ns: int, monotonic_ns: int
 ) -> Batch | None:
-    """What the last finished spans said, by column: until the next one ends there is nothing else."""
-    if not told:
+    """Return a batch that republishes the last results, which stay current until the next span ends."""
+    if not results:
         return None
     return Batch(
         layout=layout,
-        values=tuple([one.value for one in told.values()]),
-        quality=tuple([one.quality for one in told.values()]),
+        values=tuple([result.value for result in results.values()]),
+        quality=tuple([result.quality for result in results.values()]),
         received_ns=wall_ns,
         monotonic_ns=monotonic_ns,
-        columns=tuple(told),
+        columns=tuple(results),
         kind=Kind.EVENT,
         cause=Cause.INTEGRITY,
-        source_time_ns=tuple([one.start_ns for one in told.values()]),
+        source_time_ns=tuple([result.start_ns for result in results.values()]),
     )

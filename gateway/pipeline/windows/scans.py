@@ -1,7 +1,6 @@
-"""Scans of what tags over time are made of: kept whole, and folded by column, many at once.
+"""Buffers the scans that feed time-window tags and aggregates them in bulk, column by column.
 
-So a tag over time costs a scan little. A value holds until the next one, at most as long as it would count as
-fresh.
+This keeps the cost per scan low. A value is valid until the next one, but no longer than it counts as fresh.
 """
 
 from __future__ import annotations
@@ -26,9 +25,10 @@ from gateway.pipeline.windows.resting import Folded, RunningTags
 from gateway.pipeline.windows.running import RunningTag
 from gateway.pipeline.windows.whole_scans import WholeScans
 
-SCANS_TOGETHER: Final = 96  # that are folded at once: more take less time, and more room
-SMALL_TOGETHER: Final = 128  # of numbers that take little room
-LATE_NS: Final = NS_PER_S  # younger values stay as they are: the end of a span may be noticed so late
+SCANS_TOGETHER: Final = 96  # scans aggregated at once; more is faster but needs more memory
+SMALL_TOGETHER: Final = 128  # the same for 16-bit values
+# newer values are not aggregated yet, because the end of a span may be detected this late
+LATE_NS: Final = NS_PER_S
 NEVER_READ: Final = BAD | NOT_YET_READ
 LONG_AGO_NS: Final = -(1 << 63)
 _HELD: Final[frozenset[int]] = frozenset()
@@ -36,58 +36,62 @@ _HELD: Final[frozenset[int]] = frozenset()
 
 @lru_cache(maxsize=256)
 def _shared(columns: frozenset[int]) -> frozenset[int]:
-    """The same object for all devices of a template."""
+    """Intern a set of columns, so that all devices of a template share one object."""
     return columns
 
 
 class Source:
-    """One layout that tags over time look at."""
+    """The buffered values of one layout that time-window tags use as input."""
 
     def __init__(
         self, layout: Layout, holds_ns: int, *, apart_ns: int, is_of_spans: bool, number: int = 0
     ) -> None:
-        """`apart_ns`: what the clock on the wall says more than the monotonic one.
+        """`apart_ns` is the wall clock minus the monotonic clock.
 
-        `number`: of all sources; each folds at another moment, for a short turn and less memory.
+        `number` is the index among all sources. It staggers their aggregation, which limits event loop delays
+        and peak memory.
         """
         self.layout: Final = layout
         self._rows: list[Row] = []
-        self._whole: Final = WholeScans(layout)  # that came after them
+        self._whole: Final = WholeScans(layout)  # scans that are newer than `_rows`
         self._together = SMALL_TOGETHER if self._whole.are_small else SCANS_TOGETHER
-        self._came = number * 7 % self._together  # since so many were folded last, whatever was settled
+        # batches since the last bulk aggregation; `settle` does not reset it
+        self._came = number * 7 % self._together
         self._groups: Final[list[tuple[RunningTags, int]]] = []
-        self._used: frozenset[int] = frozenset()  # columns that tags are made of
+        self._used: frozenset[int] = frozenset()  # columns that window tags use
         self._needs_begins = False
-        self._awake: list[list[RunningTag]] = []  # of each group, as `_columns` has them
+        # each group's unpacked tags, from which `_columns` was built
+        self._awake: list[list[RunningTag]] = []
         self._columns: dict[int, list[RunningTag]] = {}
         self.is_of_spans: Final = is_of_spans
-        self.has_begun = False  # the first values came: what was before is to be asked for
+        self.has_begun = False  # the first values have arrived, so the time before needs a backfill
         self.apart_ns = apart_ns
         self._holds_ns: Final = holds_ns
-        self._scanned_ns = LONG_AGO_NS  # when all columns were read
-        self._newest_ns: dict[int, int] = {}  # when the newest event of a column happened
-        self._outages: Outages | None = None  # once it is known that the source may have stored events
+        self._scanned_ns = LONG_AGO_NS  # time of the last full scan
+        self._newest_ns: dict[int, int] = {}  # time of each column's newest event
+        # created once the source is known to possibly have stored events
+        self._outages: Outages | None = None
         self._numbers = _shared(
             frozenset([column for column, point in enumerate(layout.points) if point.type is ValueType.FLOAT])
-        )  # that may be NaN
+        )  # columns that may be NaN
 
     def add(self, group: RunningTags, tags: Iterable[WindowTag], number: int) -> None:
-        """A group that has tags of it; `number`: which of the group's sources it is."""
+        """Register a group whose tags use this source. `number` is this source's index in the group."""
         self._groups.append((group, number))
-        own = list(tags)
-        self._used = _shared(self._used.union([tag.column for tag in own]))
-        self._needs_begins |= any(FUNCTIONS[tag.function].needs_begins for tag in own)
+        source_tags = list(tags)
+        self._used = _shared(self._used.union([tag.column for tag in source_tags]))
+        self._needs_begins |= any(FUNCTIONS[tag.function].needs_begins for tag in source_tags)
 
     @property
     def rows(self) -> list[Row]:
-        """All that is not folded yet, one by one."""
+        """All rows that have not been aggregated yet."""
         if self._whole:
             self._rows += [Row(at_ns, at_ns, packed(scan), 0, None) for at_ns, scan in self._whole.take_all()]
         return self._rows
 
     @property
     def columns(self) -> dict[int, list[RunningTag]]:
-        """The tags that are made of each column, awake."""
+        """The unpacked tags that use each column."""
         awake = [group.awake for group, _ in self._groups]
         if len(awake) != len(self._awake) or not all(map(is_, awake, self._awake)):
             self._awake, self._columns = awake, {}
@@ -98,14 +102,16 @@ class Source:
         return self._columns
 
     def rest(self) -> None:
-        """Nobody needs its tags for now. Where events come one by one, each of them does."""
+        """Pack the tags to save memory, unless the source delivers individual events, each of which needs
+        them.
+        """
         if not self._newest_ns:
             self._awake, self._columns = [], {}
             for group, _ in self._groups:
                 group.rest()
 
     def adopt(self, old: Source) -> None:
-        """After a reload: what was read before."""
+        """Carry over the buffered values of `old` after a reload."""
         self._rows, self._scanned_ns, self._newest_ns = list(old.rows), old._scanned_ns, old._newest_ns
         self._outages = old._outages
 
@@ -118,7 +124,7 @@ class Source:
     def _adopt_times(self, old: Source, columns: Mapping[int, int]) -> None:
         if self._holds_ns and not old._newest_ns:
             self._scanned_ns = max(self._scanned_ns, old._scanned_ns)
-        else:  # by column: the first event of a new point is its current value, however old it is
+        else:  # track by column: the first event of a new point is its current value, however old it is
             self._newest_ns |= {column: old._latest_ns(before) for column, before in columns.items()}
         if old._outages is not None:
             self._outages = self._outages or Outages()
@@ -129,16 +135,16 @@ class Source:
         return column in self._used or bool(self._holds_ns)
 
     def is_fresh(self, row: Row) -> bool:
-        """Return whether the values of a row still hold at its beginning."""
+        """Return whether the values of a row are still fresh at its start time."""
         return not self._holds_ns or row.from_ns <= row.read_ns + self._holds_ns
 
     @property
     def _has_many(self) -> bool:
-        """Whether it is quicker to turn all columns at once."""
+        """Whether so many columns are used that transposing all of them at once is faster."""
         return 4 * len(self._used) > len(self.layout)
 
     def take(self, batch: Batch) -> None:
-        """A scan, or events."""
+        """Buffer a scan or a batch of events, and aggregate the buffer when it is full."""
         times_ns, now_ns, is_first = self._whole.times_ns, batch.monotonic_ns, False
         if times_ns:
             now_ns = max(now_ns, times_ns[-1])
@@ -168,7 +174,7 @@ class Source:
             self.rest()
 
     def _note_outages(self, batch: Batch, now_ns: int) -> None:
-        """Follow the outages of a source that reports events; here those that a scan starts or ends."""
+        """Record the outages that a scan starts or ends, for a source that reports events."""
         if self._outages is None:
             if self._holds_ns and isinstance(batch.quality, int) and is_outage(batch.quality):
                 return  # polled devices report their loss in this way too
@@ -197,23 +203,23 @@ class Source:
             self._count(column, value, quality, happened_ns, is_late=True)
             return
         for tag in self.columns[column]:
-            if tag.first_ns is not None:  # the history has it too, and is asked only for the time before
+            if tag.first_ns is not None:  # the history has this event too, so query only the time before it
                 tag.first_ns = min(tag.first_ns, happened_ns + self.apart_ns)
 
     def _has_old(self, old_ns: int) -> bool:
-        """Whether half of what is there is so old."""
+        """Return whether at least half of the buffered rows are no newer than `old_ns`."""
         if self._whole:
             return self._whole.times_ns[len(self._whole) // 2] <= old_ns
         return bool(self._rows) and self._rows[len(self._rows) // 2].from_ns <= old_ns
 
     def _events(self, batch: Batch, now_ns: int) -> list[tuple[int, int, Value, Quality]]:
-        """Return (time, column, value, quality) in the order of time. A column may occur several times."""
+        """Return (time, column, value, quality) in time order. A column may occur several times."""
         times = batch.source_time_ns
         events = []
         for row, column in enumerate(range(len(batch.values)) if batch.columns is None else batch.columns):
             if column in self.columns:
                 time_ns = times[row] if isinstance(times, tuple) else times
-                # A time in the future is that of a wrong clock.
+                # A future timestamp means that the device's clock is wrong.
                 happened_ns = now_ns if time_ns is None else min(time_ns - self.apart_ns, now_ns)
                 quality = batch.quality[row] if isinstance(batch.quality, tuple) else batch.quality
                 events.append((happened_ns, column, batch.values[row], quality))
@@ -231,7 +237,7 @@ class Source:
                 outages.note(column, happened_ns, quality, previous_ns=latest_ns)
             self._newest_ns[column] = happened_ns
             is_new = all(tag.begins_ns <= happened_ns for tag in self.columns[column])
-            if not is_new:  # some of them begin later
+            if not is_new:  # the spans of some tags start after the event
                 self._advance(happened_ns)
                 self._count(column, value, quality, happened_ns, is_late=False)
             self._append(happened_ns, column, value, quality, is_new=is_new)
@@ -240,16 +246,18 @@ class Source:
         before, count = self.rows[-1] if self.rows else None, len(self.layout)
         if before is not None:
             from_ns = max(from_ns, before.from_ns)
-        else:  # it held before the spans that are under way, too
+        else:  # clip it to the start of the current spans
             from_ns = max(from_ns, *[tag.begins_ns for tags in self.columns.values() for tag in tags])
         values: list[Value] = list(before.values) if before else [None] * count
-        known = before.quality if before else NEVER_READ
-        qualities = list(known) if isinstance(known, Sequence) else [known] * count
+        previous_quality = before.quality if before else NEVER_READ
+        qualities = (
+            list(previous_quality) if isinstance(previous_quality, Sequence) else [previous_quality] * count
+        )
         values[column], qualities[column] = value, quality
         self.rows.append(Row(from_ns, from_ns, values, qualities, frozenset([column]) if is_new else _HELD))
 
     def _count(self, column: int, value: Value, quality: Quality, happened_ns: int, *, is_late: bool) -> None:
-        """It belongs to those spans that it happened in. How long it holds is another matter."""
+        """Count an event, without a duration, in the spans in which it occurred."""
         if of_value(quality) & LEVEL_MASK or value != value:
             return
         for tag in self.columns[column]:
@@ -260,7 +268,7 @@ class Source:
                     tag.take(state)
 
     def take_spans(self, batch: Batch) -> None:
-        """Values that are each of a whole span, which `source_time_ns` says the beginning of."""
+        """Add values that are results of whole spans. `source_time_ns` is the start of each span."""
         for row, column in enumerate(range(len(batch.values)) if batch.columns is None else batch.columns):
             times = batch.source_time_ns
             time_ns = times[row] if isinstance(times, tuple) else times
@@ -275,7 +283,7 @@ class Source:
             outage.fill(self.columns.get(column, ()), self.apart_ns)
 
     def _advance(self, until_ns: int) -> None:
-        """Fold the rows up to a time, stopping at the end of each outage."""
+        """Aggregate the rows up to a time, splitting at the end of each outage."""
         outages = self._outages
         if outages is not None and outages.unsplit:
             ended = sorted(outages.unsplit)
@@ -287,47 +295,48 @@ class Source:
         self._fold_rows(until_ns)
 
     def _fold_rows(self, until_ns: int) -> None:
-        """Fold the rows up to a time together, and free them."""
+        """Aggregate the rows up to a time in one pass, and free them."""
         if self.is_of_spans or self._settle_whole(until_ns):
             return
         begin_ns = self._rows[0].from_ns if self._rows else self._whole.first_ns
         if begin_ns >= until_ns:
             return
-        known = self._rows + [Row(at_ns, at_ns, scan, 0, None) for at_ns, scan in self._whole.take_all()]
-        count = bisect_left(known, until_ns, key=_from_ns)
-        rows, next_one = known[:count], known[count] if count < len(known) else None
+        buffered = self._rows + [Row(at_ns, at_ns, scan, 0, None) for at_ns, scan in self._whole.take_all()]
+        count = bisect_left(buffered, until_ns, key=_from_ns)
+        rows, next_row = buffered[:count], buffered[count] if count < len(buffered) else None
         rest = self._rows[count:]
-        for row in known[max(count, len(self._rows)) :]:
+        for row in buffered[max(count, len(self._rows)) :]:
             self._whole.add(row.from_ns, row.values)
         scans, last = [row.values for row in rows], rows[-1]
         times, is_whole = self._times([row.from_ns for row in rows], [row.read_ns for row in rows], until_ns)
         is_plain = is_whole and not any(row.quality for row in rows)
         is_plain = is_plain and not rows[0].recorded and all(row.recorded is None for row in rows[1:])
-        held = rows[0].recorded is not None
-        is_plain = is_plain and not (held and not times.seconds[0])  # replaced at the very beginning
+        is_carried_over = rows[0].recorded is not None
+        # the carried-over value was replaced immediately
+        is_plain = is_plain and not (is_carried_over and not times.seconds[0])
         by_column: Any = list(zip(*scans, strict=True)) if is_plain and self._has_many else None
 
         def values_of(column: int) -> Sequence[Any]:
             return by_column[column] if by_column else [scan[column] for scan in scans]
 
         if is_plain and self._can_follow and not self._has_nan(values_of):
-            self._follow(values_of, times, held=held)
+            self._follow(values_of, times, held=is_carried_over)
         else:
             for column, tags in self.columns.items():
                 if is_plain:
                     for tag in tags:
                         tag.quality = 0
                     values = values_of(column)
-                    fold(tags, values, times, values[held:], may_be_nan=column in self._numbers)
+                    fold(tags, values, times, values[is_carried_over:], may_be_nan=column in self._numbers)
                 else:
                     cells = [row.cell(column, scan[column]) for row, scan in zip(rows, scans, strict=True)]
                     fold_cells(tags, cells, times, is_whole=is_whole, may_be_nan=column in self._numbers)
-        if next_one is None or next_one.from_ns > until_ns or next_one.recorded is not None:
+        if next_row is None or next_row.from_ns > until_ns or next_row.recorded is not None:
             rest.insert(0, Row(until_ns, last.read_ns, packed(last.values), last.quality, _HELD))
         self._rows[:] = rest
 
     def _times(self, begins_ns: list[int], reads_ns: list[int], until_ns: int) -> tuple[Times, bool]:
-        """How long each scan held, and whether that is up to the next one."""
+        """Return how long each scan was valid, and whether each stayed fresh until the next."""
         ends, is_whole = [*begins_ns[1:], until_ns], True
         if self._holds_ns:
             fresh = [min(end, at + self._holds_ns) for at, end in zip(reads_ns, ends, strict=True)]
@@ -337,50 +346,50 @@ class Source:
         return Times(seconds, begins), is_whole
 
     def _settle_whole(self, until_ns: int) -> bool:
-        """The same, where that is quicker: all was read well, and nobody has to be awake."""
-        whole, count = self._whole, self._whole.before(until_ns)
+        """Try the fast path of `_fold_rows`, for good scans and packed tags. Return whether it applied."""
+        scans, count = self._whole, self._whole.before(until_ns)
         heads = self._rows
         if not count or len(heads) > 1 or not self._can_follow:
             return False
-        held = bool(heads)
-        if held and (heads[0].quality or heads[0].recorded != _HELD):
+        is_carried_over = bool(heads)
+        if is_carried_over and (heads[0].quality or heads[0].recorded != _HELD):
             return False
-        begins_ns = reads_ns = whole.times_ns[:count].tolist()
-        if held:
+        begins_ns = reads_ns = scans.times_ns[:count].tolist()
+        if is_carried_over:
             begins_ns, reads_ns = [heads[0].from_ns, *begins_ns], [heads[0].read_ns, *reads_ns]
         times, is_whole = self._times(begins_ns, reads_ns, until_ns)
-        first = heads[0].values if held else ()
-        if not is_whole or (held and not times.seconds[0]) or whole.has_nan(self._used):
+        first = heads[0].values if is_carried_over else ()
+        if not is_whole or (is_carried_over and not times.seconds[0]) or scans.has_nan(self._used):
             return False
-        if held and any(first[column] != first[column] for column in self._numbers & self._used):
+        if is_carried_over and any(first[column] != first[column] for column in self._numbers & self._used):
             return False
 
         def values_of(column: int) -> Sequence[Any]:
-            values = whole.column(column, count)
-            return [first[column], *values] if held else values
+            values = scans.column(column, count)
+            return [first[column], *values] if is_carried_over else values
 
-        self._follow(values_of, times, held=held)
-        last, last_ns = whole.scan(count - 1), reads_ns[-1]
-        whole.drop(count)
-        is_replaced = whole and whole.times_ns[0] == until_ns
+        self._follow(values_of, times, held=is_carried_over)
+        last, last_ns = scans.scan(count - 1), reads_ns[-1]
+        scans.drop(count)
+        is_replaced = scans and scans.times_ns[0] == until_ns
         heads[:] = [] if is_replaced else [Row(until_ns, last_ns, packed(last), 0, _HELD)]
         return True
 
     @property
     def _can_follow(self) -> bool:
-        """Whether nobody has to be awake for what follows."""
+        """Whether all groups can aggregate new values without unpacking their tags."""
         return all(group.can_follow for group, _ in self._groups)
 
     def _follow(self, values_of: Callable[[int], Sequence[Any]], times: Times, *, held: bool) -> None:
-        known: dict[int, Folded] = {}
+        folded: dict[int, Folded] = {}
         for group, _ in self._groups:
-            group.follow(known, values_of, times, held=held)
+            group.follow(folded, values_of, times, held=held)
 
     def _has_nan(self, values_of: Callable[[int], Sequence[Any]]) -> bool:
         return any(math.isnan(sum(values_of(column))) for column in self._used & self._numbers)
 
     def _begin(self, now_ns: int, batch: Batch) -> None:
-        """The first values: nobody knows what was before."""
+        """Record the first values, before which the tags have no data."""
         self.has_begun = True
         times = batch.source_time_ns if isinstance(batch.source_time_ns, tuple) else (batch.source_time_ns,)
         time_ns = min([batch.received_ns, *(time for time in times if time is not None)])
@@ -398,7 +407,7 @@ def _from_ns(row: Row) -> int:
 
 
 Origins: TypeAlias = Mapping[Source, Mapping[int, int]]
-"""The previous sources of a layout, each with its columns by the new column."""
+"""The previous sources of a layout, each with a mapping from new columns to its own."""
 
 
 def _merged_rows(origins: Origins, count: int) -> list[Row]:

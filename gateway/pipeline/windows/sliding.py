@@ -1,4 +1,4 @@
-"""The time just past: the last so many steps together."""
+"""A sliding window that aggregates the last n steps."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from gateway.core.time_functions import Function, State, joined
 
 
 class Sliding:
-    """However many steps there are, each new one costs two joins on average."""
+    """A sliding aggregate that needs two joins per step on average, regardless of the window's length."""
 
     def __init__(self, function: Function, count: int) -> None:
         self._function: Final = function
         self._count: Final = count
-        self._older: list[State] = []  # each joined with all behind it, the oldest last
+        self._older: list[State] = []  # each entry is joined with all later ones; oldest last
         self._newer: list[State] = []
-        self._newest: State = None  # all of `_newer` together
-        self._has_gone = False  # whether the first one has
+        self._newest: State = None  # aggregate of all of `_newer`
+        self._has_gone = False  # whether a step has been evicted yet
 
     def add(self, state: State) -> None:
-        """The next one; the oldest goes once there are enough."""
+        """Append a step, and evict the oldest if the window is full."""
         if len(self._older) + len(self._newer) >= self._count:
             if not self._older:
                 self._turn()
@@ -30,7 +30,10 @@ class Sliding:
         self._newest = joined(self._function, self._newest, state)
 
     def put_before(self, states: Sequence[State], head: State) -> None:
-        """What was before the first one, the oldest first, and at its beginning; while none has gone."""
+        """Prepend older steps, oldest first, and merge `head` into the first step.
+
+        Do nothing after an eviction.
+        """
         if self._has_gone or not self._newer:
             return
         first = joined(self._function, head, self._newer[0])
@@ -41,16 +44,16 @@ class Sliding:
 
     @property
     def length(self) -> int:
-        """How many there are."""
+        """The number of steps in the window."""
         return len(self._older) + len(self._newer)
 
     def all(self) -> State:
-        """Of all that are there."""
+        """Return the aggregate of all steps in the window."""
         return joined(self._function, self._older[-1] if self._older else None, self._newest)
 
     def _turn(self) -> None:
-        together: State = None
+        combined: State = None
         for state in reversed(self._newer):
-            together = joined(self._function, state, together)
-            self._older.append(together)
+            combined = joined(self._function, state, combined)
+            self._older.append(combined)
         self._newer, self._newest = [], None

@@ -1,7 +1,7 @@
 """Calculates the arguments of windows, such as `power > 100`, for stored events.
 
-Calculated tags follow current values only. An expression of one tag that has no memory can be calculated for
-any past value of that tag.
+Calculated tags use only current values, but a stateless expression over one tag can be evaluated for any past
+value of that tag.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class Derived(NamedTuple):
     """A source of windows that is calculated from one column of a device."""
 
     input_column: int
-    steps: tuple[TagExpression, ...]  # the innermost first
+    steps: tuple[TagExpression, ...]  # innermost first
     layout: Layout
     column: int
 
@@ -34,7 +34,7 @@ class Derived(NamedTuple):
 
 
 def derived_batches(batch: Batch, sources: Sequence[Derived]) -> Iterator[Batch]:
-    """Yield the stored events of each calculated source that a batch of stored events implies."""
+    """Yield the batch of stored events for each calculated source, derived from a batch of its input."""
     columns = range(len(batch.values)) if batch.columns is None else batch.columns
     qualities, times = batch.quality_column(), batch.source_time_ns
     for source in sources:

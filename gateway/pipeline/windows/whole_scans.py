@@ -1,4 +1,4 @@
-"""Scans of numbers that were all read well, in one piece of memory: a column is a slice of it."""
+"""A compact buffer for numeric scans in which all values are good. Each column is a slice of one array."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from gateway.core.point import Layout, Value, ValueType
 
-SMALL, REAL = "H", "d"  # of the module `array`: 16 bits, and a float
+SMALL, REAL = "H", "d"  # `array` type codes: unsigned 16-bit integer and double
 LARGER: Final = {SMALL: "i", "i": "q"}  # 32 and 64 bits
 NEVER_NS: Final = 1 << 62
 _WHOLE_NUMBERS: Final = frozenset({ValueType.INT, ValueType.BOOL})
@@ -24,7 +24,7 @@ def _packing(width: int, typecode: str) -> Callable[..., bytes]:
 
 
 class WholeScans:
-    """Those of one layout, the oldest first."""
+    """The buffered numeric scans of one layout, oldest first."""
 
     __slots__ = ("_pack", "_takes", "_values", "_width", "times_ns")
 
@@ -33,20 +33,21 @@ class WholeScans:
         self._takes: Final = types <= _WHOLE_NUMBERS or types == {ValueType.FLOAT}
         self._width: Final = len(layout)
         self._values: array[Any] = array(REAL if types == {ValueType.FLOAT} else SMALL)
-        self._pack = _packing(self._width, self._values.typecode)  # twice as quick as an array of its own
+        # twice as fast as creating a temporary array
+        self._pack = _packing(self._width, self._values.typecode)
         self.times_ns: array[int] = array("q")  # monotonic
 
     def __len__(self) -> int:
-        """How many there are."""
+        """Return the number of scans."""
         return len(self.times_ns)
 
     @property
     def are_small(self) -> bool:
-        """Whether a value takes two bytes."""
+        """Whether each value takes two bytes."""
         return self._takes and self._values.typecode == SMALL
 
     def add(self, at_ns: int, values: Sequence[Any]) -> bool:
-        """The next one; False where it has something else than such numbers."""
+        """Append a scan. Return False if its values cannot be stored in the array."""
         if not self._takes:
             return False
         try:
@@ -57,7 +58,7 @@ class WholeScans:
         return True
 
     def _fits_larger(self, values: Sequence[Any]) -> bool:
-        """Take more room for each value, where that is what is missing."""
+        """Widen the array's item type if the values overflow it, and return whether it was widened."""
         try:
             array(self._values.typecode, values)
         except OverflowError:
@@ -71,33 +72,33 @@ class WholeScans:
 
     @property
     def first_ns(self) -> int:
-        """When the first one began; `NEVER_NS` where there is none."""
+        """The time of the first scan, or `NEVER_NS` if there is none."""
         return self.times_ns[0] if self.times_ns else NEVER_NS
 
     def before(self, until_ns: int) -> int:
-        """How many began before."""
+        """Return the number of scans before `until_ns`."""
         return bisect_left(self.times_ns, until_ns)
 
     def column(self, column: int, count: int) -> list[Any]:
-        """Its first values."""
+        """Return the first `count` values of a column."""
         return self._values[column : count * self._width : self._width].tolist()
 
-    def scan(self, place: int) -> list[Value]:
-        """All values of one."""
-        return self._values[place * self._width : (place + 1) * self._width].tolist()
+    def scan(self, index: int) -> list[Value]:
+        """Return all values of one scan."""
+        return self._values[index * self._width : (index + 1) * self._width].tolist()
 
     def has_nan(self, columns: Iterable[int]) -> bool:
-        """Whether a value in one of them is not a number."""
+        """Return whether any of the columns contains NaN."""
         if self._values.typecode != REAL:
             return False
         return any(math.isnan(sum(self._values[column :: self._width])) for column in columns)
 
     def drop(self, count: int) -> None:
-        """The first ones are not needed any more."""
+        """Remove the first `count` scans."""
         del self._values[: count * self._width], self.times_ns[:count]
 
     def take_all(self) -> Iterable[tuple[int, list[Value]]]:
-        """Each with its time; none is left."""
-        found = [(at_ns, self.scan(place)) for place, at_ns in enumerate(self.times_ns)]
+        """Remove all scans and return each with its time."""
+        scans = [(at_ns, self.scan(index)) for index, at_ns in enumerate(self.times_ns)]
         self.drop(len(self))
-        return found
+        return scans
