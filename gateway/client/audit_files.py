@@ -1,4 +1,4 @@
-"""The audit of documents and patients, as it stands in the state directory, for whoever reads it."""
+"""Reads the document and patient audit files from the state directory."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ _STEMS: Final = frozenset({"traffic", "documents", "documents-terminal", "patien
 
 
 def audit_lines(state: Path, since: str) -> Iterator[tuple[str, bytes]]:
-    """(time, line of JSON) of all files, oldest first; times as in the lines. Raises `GatewayError`.
+    """Return (time, JSON line) pairs from all files, oldest first. Raises `GatewayError`.
 
-    `since`: files that were written last before that time are left out, not each line before it.
+    Files last modified before `since` are skipped. Older lines in the other files are still returned.
     """
     directory = state / DIRECTORY
     try:
@@ -41,9 +41,9 @@ def _lines(paths: Sequence[Path]) -> Iterator[tuple[str, bytes]]:
         try:
             with path.open("rb") as file:
                 for line in file:
-                    if line.endswith(b"\n"):  # else it is being written
+                    if line.endswith(b"\n"):  # otherwise the line is still being written
                         yield _decode(line).time, line[:-1]
-        except FileNotFoundError:  # the oldest one has just been deleted
+        except FileNotFoundError:  # the oldest file has just been deleted
             continue
         except PermissionError as error:
             raise GatewayError(f"{path}: belongs to another user: try with sudo") from error

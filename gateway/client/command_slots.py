@@ -1,4 +1,4 @@
-"""How many commands a device has under way: one more waits for its turn, or is refused."""
+"""Limits the commands in flight per device. Further commands wait or are rejected."""
 
 from __future__ import annotations
 
@@ -9,20 +9,23 @@ from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 
 
 class CommandSlots:
-    """Those of one device. A command that `enter` lets in has to `leave`."""
+    """The command slots of one device. Every successful `enter` must be followed by `leave`."""
 
     def __init__(self, device: str, limit: int, *, clock: Clock, setting: str = "") -> None:
-        """`setting`: the key that a user changes for more of them."""
+        """`setting` is the configuration key that raises the limit, for use in messages."""
         self.limit = limit
         self.under_way = 0
         self.refused = 0
         self._device = device
         self._clock = clock
         self._hint = f" ({setting} at the device)" if setting else ""
-        self._waiting: list[asyncio.Future[None]] = []  # at most one for each target
+        self._waiting: list[asyncio.Future[None]] = []  # at most one per target
 
     async def enter(self, command: Command, *, waits: bool) -> CommandResult | None:
-        """Take a place; what became of the command where there is none. `waits`: until its deadline."""
+        """Acquire a slot and return None, or return the failure result if no slot is free.
+
+        With `waits`, wait for a slot until the command's deadline.
+        """
         if self.under_way < self.limit:
             self.under_way += 1
             return None
@@ -37,23 +40,23 @@ class CommandSlots:
         return command.result(Outcome.EXPIRED, reason, cause=RefusalCause.BUSY)
 
     def leave(self) -> None:
-        """Give the place back, or to the one that waits longest."""
+        """Release a slot, passing it to the longest-waiting command if there is one."""
         if self._waiting:
             self._waiting.pop(0).set_result(None)
         else:
             self.under_way -= 1
 
     async def _wait(self, within_ns: int) -> bool:
-        """Whether a place was given over in time."""
-        place: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.append(place)
+        """Wait for a slot and return whether one was granted before the timeout."""
+        slot: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._waiting.append(slot)
         try:
-            await asyncio.wait([place], timeout=max(within_ns, 0) / 1e9)
+            await asyncio.wait([slot], timeout=max(within_ns, 0) / 1e9)
         except asyncio.CancelledError:
-            if place.done():
+            if slot.done():
                 self.leave()
             raise
         finally:
-            if not place.done():
-                self._waiting.remove(place)
-        return place.done()
+            if not slot.done():
+                self._waiting.remove(slot)
+        return slot.done()

@@ -1,6 +1,6 @@
-"""Commands to devices: which tag, select before operate, how many at once, read-back.
+"""Executes device commands: tag lookup, select-before-operate, concurrency limits and read-back.
 
-A driver says what its protocol does, in a `DeviceCommands`. The `CommandExecutor` does the rest.
+A driver implements the protocol-specific steps in a `DeviceCommands`. `CommandExecutor` does the rest.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ SelectionT = TypeVar("SelectionT")
 
 
 def command_bounds(kind: str, peers: str) -> tuple[Bound, Bound]:
-    """Of commands and of selections, for a driver's metrics. `peers`: what people call its devices."""
+    """Return a driver's queue limit metrics for commands and selections. `peers` is its term for devices."""
     commands = Bound(
         noun=f"{kind}_commands",
         unit="commands",
@@ -46,46 +46,55 @@ def command_bounds(kind: str, peers: str) -> tuple[Bound, Bound]:
 
 
 class DeviceCommands(Generic[TargetT, SelectionT]):
-    """What a protocol does for a command; `operate` at least. A target says how one tag is written.
+    """The protocol-specific steps of a command. Subclasses must implement at least `operate`.
 
-    A selection is whatever `operate` and `cancel` need to know of it.
+    A target describes how one tag is written. A selection holds the state that `operate` and `cancel` need.
     """
 
-    def objection(self, target: TargetT, value: Value) -> str:  # noqa: ARG002 - for those that have one
-        """Why the device cannot be given this value, without asking it; empty where it can."""
+    def objection(self, target: TargetT, value: Value) -> str:  # noqa: ARG002 - used by subclasses
+        """Validate a value without contacting the device. Return the rejection reason, or "" if it is valid."""
         return ""
 
-    def waits(self, target: TargetT) -> bool:  # noqa: ARG002 - as above
-        """Whether a command waits while too many are under way. What switches must not."""
+    def waits(self, target: TargetT) -> bool:  # noqa: ARG002 - used by subclasses
+        """Return whether a command may wait for a free slot. Switching commands must not wait."""
         return False
 
-    def needs_selection(self, target: TargetT) -> bool:  # noqa: ARG002 - as above
-        """Whether the device is to select the point before it operates."""
+    def needs_selection(self, target: TargetT) -> bool:  # noqa: ARG002 - used by subclasses
+        """Return whether the target requires select-before-operate."""
         return False
 
-    async def select(self, command: Command, target: TargetT) -> SelectionT | CommandResult | None:  # noqa: ARG002 - as above
-        """The selection that the device confirmed, or why there is none. None: it has nothing to select."""
+    # used by subclasses
+    async def select(self, command: Command, target: TargetT) -> SelectionT | CommandResult | None:  # noqa: ARG002
+        """Select the target.
+
+        Return the confirmed selection, a failure result, or None if no selection is needed.
+        """
         return None
 
     async def operate(
         self, command: Command, target: TargetT, selection: SelectionT | None
     ) -> CommandResult | None:
-        """Have it done. None: the device confirmed it. Anything else is final, a refusal too."""
+        """Send the command.
+
+        Return None if the device confirmed it, or else the final result, such as a rejection.
+        """
         raise NotImplementedError
 
     def forget(self, target: TargetT, selection: SelectionT) -> None:
-        """This selection will not be used: nothing has to be sent for that."""
+        """Discard an unused selection without sending anything to the device."""
 
-    async def cancel(self, target: TargetT, value: Value, selection: SelectionT) -> None:  # noqa: ARG002 - as above
-        """Somebody gives a selection up: tell the device, where its protocol can."""
+    # used by subclasses
+    async def cancel(self, target: TargetT, value: Value, selection: SelectionT) -> None:  # noqa: ARG002
+        """Cancel a selection, and notify the device if the protocol supports that."""
         self.forget(target, selection)
 
-    def rounded(self, target: TargetT, value: Value) -> Value:  # noqa: ARG002 - as above
+    def rounded(self, target: TargetT, value: Value) -> Value:  # noqa: ARG002 - used by subclasses
         """Return `value` rounded to the steps of the target. The default is for targets without steps."""
         return value
 
-    def read_back(self, target: TargetT, value: Value) -> ReadBack | None:  # noqa: ARG002 - as above
-        """Where it shows that the command was carried out; None where the confirmation is enough."""
+    # used by subclasses
+    def read_back(self, target: TargetT, value: Value) -> ReadBack | None:  # noqa: ARG002
+        """Return how to verify the command by read-back, or None if the device's confirmation is enough."""
         return None
 
 
@@ -109,9 +118,10 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         peer: str = "device",
         setting: str = "",
     ) -> None:
-        """`targets`: by device and tag. `at_once`: how many commands each device may have under way.
+        """Create an executor for `targets`, which are keyed by device and tag.
 
-        `bounds`: `command_bounds`. `peer`: what people call a device. `setting`: the key for `at_once`.
+        `at_once` is each device's limit of commands in flight, and `setting` the configuration key for it.
+        `bounds` comes from `command_bounds`. `peer` is the term for a device in messages.
         """
         self._commands: Final = commands
         self._targets: Final = dict(targets)
@@ -124,30 +134,36 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         self._forgotten = 0
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
-        places, (commands, selections) = self._places.values(), self._bounds
-        under_way, refused = sum(one.under_way for one in places), sum(one.refused for one in places)
+        """Return the current counts and limits of commands in flight and of selections."""
+        all_slots, (commands, selections) = self._places.values(), self._bounds
+        under_way, rejected = (
+            sum(slots.under_way for slots in all_slots),
+            sum(slots.refused for slots in all_slots),
+        )
         return (
-            commands.at(under_way, sum(one.limit for one in places), refused),
+            commands.at(under_way, sum(slots.limit for slots in all_slots), rejected),
             selections.at(len(self._selections), SELECTIONS_MAX, self._forgotten),
         )
 
     def forget_selections(self) -> None:
-        """The link is gone, and with it every selection."""
+        """Discard all selections after the connection is lost."""
         self._selections.clear()
 
     def value_objection(self, command: Command) -> str:
-        """As `JudgingTarget.value_objection`."""
+        """Return why the command's value is invalid, or "". Implements `JudgingTarget.value_objection`."""
         target = self._targets.get((command.device, command.tag))
         return "" if target is None else self._commands.objection(target, command.value)
 
     def written_value(self, device: str, tag: str, value: Value) -> Value:
-        """As `RoundingTarget.written_value`."""
+        """Return the value rounded as it would be written. Implements `RoundingTarget.written_value`."""
         target = self._targets.get((device, tag))
         return None if target is None else self._commands.rounded(target, value)
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
-        """As `CommandTarget.execute`; with a selection that went before only the operate is sent."""
+        """Execute a command, as in `CommandTarget.execute`.
+
+        After an earlier select, only the operate is sent.
+        """
         selected = self._selections.pop(command.selection, None) if command.selection else None
         target = self._targets.get((command.device, command.tag)) if selected is None else selected.target
         if target is None:
@@ -156,53 +172,53 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
             reason = f"the {self._peer} holds no such selection any more"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.NOT_SELECTED)
         selection = None if selected is None else selected.selection
-        refusal = await self._enter(command, target, waits=self._commands.waits(target))
-        if refusal is not None:
+        rejection = await self._enter(command, target, waits=self._commands.waits(target))
+        if rejection is not None:
             self._forget(target, selection)
-            return refusal
+            return rejection
         try:
             if selected is None and self._commands.needs_selection(target):
-                found = await self._commands.select(command, target)
-                if isinstance(found, CommandResult):
-                    return found.of_selection()
-                selection = found
+                select_result = await self._commands.select(command, target)
+                if isinstance(select_result, CommandResult):
+                    return select_result.of_selection()
+                selection = select_result
             return await self._operate(command, target, selection, on_sent)
         finally:
             self._places[command.device].leave()
 
     async def select(self, command: Command) -> CommandResult:
-        """As `SelectTarget.select`. A tag that has nothing to select is accepted, too."""
+        """Select a target, as in `SelectTarget.select`. A tag that needs no selection is accepted too."""
         target = self._targets.get((command.device, command.tag))
         if target is None:
             return _not_writable(command)
-        refusal = await self._enter(command, target, waits=False)
-        if refusal is not None:
-            return refusal
+        rejection = await self._enter(command, target, waits=False)
+        if rejection is not None:
+            return rejection
         try:
-            found = await self._commands.select(command, target)
+            select_result = await self._commands.select(command, target)
         finally:
             self._places[command.device].leave()
-        if isinstance(found, CommandResult):
-            return found.of_selection()
+        if isinstance(select_result, CommandResult):
+            return select_result.of_selection()
         if len(self._selections) >= SELECTIONS_MAX:
             _, oldest = self._selections.popitem(last=False)
             self._forget(oldest.target, oldest.selection)
             self._forgotten += 1
-        self._selections[command.id] = _Selected(target, command.value, found)
+        self._selections[command.id] = _Selected(target, command.value, select_result)
         return command.result(Outcome.ACCEPTED)
 
     async def cancel(self, selection: str) -> None:
-        """As `SelectTarget.cancel`."""
-        found = self._selections.pop(selection, None)
-        if found is not None and found.selection is not None:
-            await self._commands.cancel(found.target, found.value, found.selection)
+        """Cancel a selection. Implements `SelectTarget.cancel`."""
+        selected = self._selections.pop(selection, None)
+        if selected is not None and selected.selection is not None:
+            await self._commands.cancel(selected.target, selected.value, selected.selection)
 
-    # Parts
+    # Helpers
 
     async def _enter(self, command: Command, target: TargetT, *, waits: bool) -> CommandResult | None:
-        """Take a place at its device, which has to be left; why not, where there is none."""
-        if why := self._commands.objection(target, command.value):
-            return command.result(Outcome.REJECTED, why, cause=RefusalCause.VALUE)
+        """Validate the value and acquire a slot, which the caller must release. Return the result on failure."""
+        if reason := self._commands.objection(target, command.value):
+            return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
         return await self._places[command.device].enter(command, waits=waits)
 
     def _forget(self, target: TargetT, selection: SelectionT | None) -> None:

@@ -1,4 +1,4 @@
-"""What came in and is on disk: only that may be acknowledged to a device that deletes it then."""
+"""Acknowledges received data only once it is on disk, because the device deletes it when acknowledged."""
 
 from __future__ import annotations
 
@@ -12,30 +12,30 @@ T = TypeVar("T")
 
 
 class _Page(Generic[T]):
-    """What came together, and how many batches of it are not on disk yet."""
+    """A received item and the number of its batches that are not yet on disk."""
 
     __slots__ = ("waiting", "what")
 
-    def __init__(self, what: T, waiting: int) -> None:
-        self.what = what
+    def __init__(self, item: T, waiting: int) -> None:
+        self.what = item
         self.waiting = waiting
 
 
 class CommitAcknowledger(Generic[T]):
-    """Of one connection. It never has more than the device sends unacknowledged."""
+    """Tracks the uncommitted items of one connection. Its size is bounded by the device's send window."""
 
     def __init__(self, acknowledge: Callable[[Sequence[T]], None]) -> None:
-        """`acknowledge(found)`: all of it is safe, in the order in which it came."""
+        """`acknowledge` is called with the items that have become durable, in order of arrival."""
         self._acknowledge: Final = acknowledge
         self._pages: deque[_Page[T]] = deque()
-        self.is_closed = False  # the connection is gone: nobody is to be told any more
+        self.is_closed = False  # set when the connection is lost; stops further acknowledgements
 
     def __len__(self) -> int:
-        """How much is not safe yet."""
+        """Return the number of items not yet acknowledged."""
         return len(self._pages)
 
     def enter(self, what: T, receipts: Iterable[Receipt]) -> None:
-        """This came in, and became batches with these receipts; none for nothing to keep."""
+        """Register a received item with the receipts of its batches, which are empty if nothing was stored."""
         open_receipts = [receipt for receipt in receipts if not receipt.is_committed()]
         page = _Page(what, len(open_receipts))
         self._pages.append(page)
@@ -52,8 +52,8 @@ class CommitAcknowledger(Generic[T]):
             receipt.on_commit(committed)
 
     def _settle(self) -> None:
-        pages, found = self._pages, []
+        pages, durable = self._pages, []
         while pages and not pages[0].waiting:
-            found.append(pages.popleft().what)
-        if found and not self.is_closed:
-            self._acknowledge(found)
+            durable.append(pages.popleft().what)
+        if durable and not self.is_closed:
+            self._acknowledge(durable)

@@ -1,6 +1,6 @@
-"""The connection of a library that speaks the protocol itself: kept open, and opened again when it is lost.
+"""Keeps a third-party protocol library's connection open, and reconnects when it is lost.
 
-What the gateway speaks itself has a session and an `Endpoint`.
+Protocols that the gateway implements itself use a session and an `Endpoint` instead.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from gateway.core.errors import LinkError
 
 _log = logging.getLogger("gateway.link")
 
-CLOSE_TIMEOUT_S: Final = 5.0  # a library may wait for a farewell that never comes
+CLOSE_TIMEOUT_S: Final = 5.0  # a library may wait forever for the peer's disconnect response
 
 ClientT = TypeVar("ClientT")
 Work: TypeAlias = Callable[[ClientT], Coroutine[object, object, None]]
 
 
 class LocalLink:
-    """For `link_report`: devices of this computer, to which nothing has to be opened."""
+    """An always-up link for `link_report`, for local devices that need no connection."""
 
     state: Final = LinkState.UP
     reason_down: Final = ""
@@ -39,7 +39,10 @@ class LocalLink:
 
 
 def raise_if_cancelled() -> None:
-    """After a call into a library: Python 3.11's `wait_for` loses a cancellation that meets its result."""
+    """Raise `CancelledError` if the current task is being cancelled. Call it after a call into a library.
+
+    Python 3.11's `wait_for` swallows a cancellation that coincides with the result.
+    """
     task = asyncio.current_task()
     if task is not None and task.cancelling():
         raise asyncio.CancelledError
@@ -50,7 +53,7 @@ async def _until_lost(_client: object) -> None:
 
 
 class ClientConnection(Generic[ClientT]):
-    """One link. `link_report` takes it, as it takes an `Endpoint`."""
+    """The reconnecting connection of one link. `link_report` accepts it like an `Endpoint`."""
 
     def __init__(
         self,
@@ -63,13 +66,15 @@ class ClientConnection(Generic[ClientT]):
         open_timeout_s: float = 5.0,
         backoff: Backoff | None = None,
     ) -> None:
-        """`connect()`: the library's client, which connects as it is entered and leaves as it is left.
+        """`connect()` returns an async context manager that connects on entry and yields the library's
+        client.
 
-        `losses`: what the library raises for a lost connection, besides `OSError`, `EOFError`, `LinkError`.
+        `losses` are the library's exceptions for a lost connection, besides `OSError`, `EOFError` and
+        `LinkError`.
         """
         self.name: Final = name
         self.address: Final = address
-        self.traffic: Final = Traffic()  # of which a library only shows the connections
+        self.traffic: Final = Traffic()  # only connections are counted; the library hides other traffic
         self.state = LinkState.DOWN
         self._connect: Final = connect
         self._clock: Final = clock
@@ -78,19 +83,19 @@ class ClientConnection(Generic[ClientT]):
         self._backoff: Final = backoff or Backoff(first_s=0.25, limit_s=30.0)
         self._log: Final = LinkLog(name, address)
         self._client: ClientT | None = None
-        self._dropped: asyncio.Future[str] | None = None  # with the reason
+        self._dropped: asyncio.Future[str] | None = None  # resolved with the reason by `drop`
         self._last_error = ""
         self._hurry: Final = asyncio.Event()
         self._has_tried: Final = asyncio.Event()
 
     @property
     def reason_down(self) -> str:
-        """Why nothing can be asked over it now, for people; never empty."""
+        """The human-readable reason why the link is down. Never empty."""
         return self._last_error or "its link is not open yet"
 
     @property
     def client(self) -> ClientT:
-        """To ask the device something. Raises `LinkError` while there is no connection."""
+        """The connected library client. Raises `LinkError` while disconnected."""
         if self._client is None:
             raise LinkError(self.reason_down)
         return self._client
@@ -103,40 +108,40 @@ class ClientConnection(Generic[ClientT]):
         await self._has_tried.wait()
 
     def drop(self, reason: str) -> None:
-        """Nothing is answered any more, say: connect anew."""
+        """Close the connection and reconnect, for example because the device has stopped responding."""
         if self._dropped is not None and not self._dropped.done():
             self._dropped.set_result(reason)
 
     def hurry(self) -> None:
-        """As `Endpoint.hurry`."""
+        """Skip the wait before the next connection attempt, as `Endpoint.hurry` does."""
         self._hurry.set()
 
     async def keep(
         self, work: Work[ClientT] = _until_lost, *, lost: Callable[[], None] = lambda: None
     ) -> None:
-        """Connect and have `work(client)` done, again and again, until cancelled.
+        """Connect and run `work(client)`, reconnecting until cancelled.
 
-        The connection is lost when `work` returns or raises one of `losses`, also in a group of tasks; then
-        `lost()` is called. Whatever else it raises comes out of here.
+        The connection counts as lost when `work` returns or raises one of `losses`, also inside an exception
+        group. `lost()` is then called. Any other exception propagates.
         """
         while True:
             self.state = LinkState.CONNECTING
             opened_ns = self._clock.monotonic_ns()
-            faults: list[Exception] = []
+            unexpected: list[Exception] = []
             try:
                 self._last_error = await self._connect_and_work(work)
             except asyncio.CancelledError:
-                raise_if_cancelled()  # else it is the library's, and would end the link for good
+                raise_if_cancelled()  # otherwise the library raised it, and it must not stop the link
                 self._last_error = "the driver's library gave up a request"
             except Exception as error:
-                faults = [one for one in _leaves(error) if not isinstance(one, self._losses)]
-                self._last_error = explain(faults[0] if faults else next(_leaves(error)))
-                if faults:
+                unexpected = [leaf for leaf in _leaves(error) if not isinstance(leaf, self._losses)]
+                self._last_error = explain(unexpected[0] if unexpected else next(_leaves(error)))
+                if unexpected:
                     raise
             finally:
                 was_up, self._client, self.state = self.state is LinkState.UP, None, LinkState.DOWN
-                if was_up and faults:
-                    lost()  # not where we close it: that says nothing about the devices
+                if was_up and unexpected:
+                    lost()  # not on our own shutdown, which implies nothing about the devices
             raise_if_cancelled()
             if was_up:
                 lost()
@@ -169,7 +174,8 @@ class ClientConnection(Generic[ClientT]):
         task = asyncio.create_task(work(client))
         self._has_tried.set()
         try:
-            waits: list[asyncio.Future[object]] = [task, self._dropped]  # type: ignore[list-item]  # only read
+            # only read
+            waits: list[asyncio.Future[object]] = [task, self._dropped]  # type: ignore[list-item]
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
             if not task.done():
                 return self._dropped.result()
@@ -180,18 +186,19 @@ class ClientConnection(Generic[ClientT]):
             await asyncio.wait({task})
 
     async def _close(self, manager: AbstractAsyncContextManager[ClientT]) -> None:
-        """How the library takes leave changes nothing any more."""
+        """Close the client with a timeout. Errors are only logged."""
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 await manager.__aexit__(None, None, None)
-        except Exception as error:  # noqa: BLE001 - libraries raise anything here; what counts was said before
+        # libraries raise anything here; the real cause is already recorded
+        except Exception as error:  # noqa: BLE001
             _log.debug("connection was not closed well", extra={"link": self.name, "reason": str(error)})
 
 
 def _leaves(error: Exception) -> Iterator[Exception]:
-    """What tasks of a group raised, each by itself."""
+    """Yield the individual exceptions of a possibly nested exception group."""
     if isinstance(error, ExceptionGroup):
-        for one in error.exceptions:
-            yield from _leaves(one)
+        for member in error.exceptions:
+            yield from _leaves(member)
     else:
         yield error

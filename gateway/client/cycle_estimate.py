@@ -1,10 +1,10 @@
-"""Learn the cycle of a message from its traffic, where the configuration states none.
+"""Estimates a message's cycle time from its traffic, if the configuration does not specify one.
 
-A message that is sent only on change may pause for any time, so it must not be taken for a periodic one. A
-periodic sender shows itself by repeating unchanged data at equal intervals. If its data changes in every
-frame, as with a counter, only a longer run of equal intervals shows it.
+A message that is sent only on change may pause indefinitely, so it must not be mistaken for a periodic one. A
+periodic sender is recognised by unchanged data repeated at equal intervals. If its data changes in every
+frame, as with a counter, a longer run of equal intervals is required.
 
-Intervals are counted in ticks of the caller, so that a stall of the gateway does not look like a pause.
+Intervals are counted in the caller's ticks, so that a stall of the gateway does not look like a pause.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from typing import Final
 
 TICK_NS: Final = 250_000_000
 REPEATS_MIN: Final = 3  # equal intervals that end in unchanged data
-UNEVEN_REPEATS_MIN: Final = 8  # or so many uneven ones, as from an adapter that delivers in bursts …
-UNEVEN_TICKS_MAX: Final = 20  # … none of which is longer
-INTERVALS_MIN: Final = 6  # equal intervals with any data …
-RUN_TICKS_MIN: Final = 20  # … over at least this time
-RESUMED_MIN: Final = 2  # after a pause: intervals that equal the former cycle
-LATE_MIN: Final = 3  # late arrivals in a row that show a slower cycle, even an uneven one
-_JITTER_SHARE: Final = 10  # intervals are equal within a tenth, and one tick
+UNEVEN_REPEATS_MIN: Final = 8  # or this many uneven intervals, as from an adapter that delivers in bursts
+UNEVEN_TICKS_MAX: Final = 20  # maximum length of each uneven interval
+INTERVALS_MIN: Final = 6  # equal intervals required if the data changes
+RUN_TICKS_MIN: Final = 20  # minimum total duration of those intervals
+RESUMED_MIN: Final = 2  # intervals matching the former cycle that restore it after a pause
+LATE_MIN: Final = 3  # consecutive late arrivals that indicate a slower cycle, even an uneven one
+_JITTER_SHARE: Final = 10  # intervals count as equal within a tenth plus one tick
 
 
 class _Run:
@@ -63,7 +63,7 @@ class CycleEstimate:
     )
 
     def __init__(self, assumed_ns: int = 0) -> None:
-        """`assumed_ns`: the cycle of a message that is known to be periodic, until its traffic shows it."""
+        """`assumed_ns` is the initial cycle of a message known to be periodic, used until one is measured."""
         self.cycle_ns = assumed_ns
         self._is_certain = assumed_ns > 0
         self._data: object = None
@@ -112,7 +112,7 @@ class CycleEstimate:
             self.cycle_ns = self._former_ns
 
     def interrupt(self) -> None:
-        """Start over after a pause that says nothing about the sender's cycle."""
+        """Restart the measurement after a pause that is unrelated to the sender's cycle."""
         self._data = None
         self._repeats.count = self._any.count = self._uneven = self._uneven_longest = 0
         self._late = self._late_longest = 0

@@ -1,4 +1,4 @@
-"""Whether a device answers, and when it is left alone for a while. What the status shows of it."""
+"""Tracks whether a device responds, demotes it after repeated failures, and provides its status."""
 
 from __future__ import annotations
 
@@ -8,25 +8,27 @@ from gateway.config.model import defaults
 from gateway.config.models import Demote
 from gateway.core.driver import DeviceState
 
-SILENT_SHARE: Final = 30  # all silent devices of a line together take one part in so many of its time
+SILENT_SHARE: Final = 30  # unresponsive devices together use at most 1/30 of a shared link's time
 
-REFUSED_WAIT_NS: Final = 5_000_000_000  # how soon one is asked again that somebody on the way calls absent
+REFUSED_WAIT_NS: Final = 5_000_000_000  # retry delay for a device that an intermediary reports as unreachable
 
 
 class SharedLine:
-    """The devices that take turns on a line: what the silent ones may cost the others."""
+    """The state of devices that share a link, used to limit the time spent on unresponsive ones."""
 
     __slots__ = ("drops_absent", "has_answered", "silent")
 
     def __init__(self, *, drops_absent: bool = False) -> None:
-        """`drops_absent`: one that never spoke, among others that do, is demoted by its first failure."""
+        """With `drops_absent`, a device that has never responded is demoted on its first failure if others
+        have.
+        """
         self.drops_absent: Final = drops_absent
-        self.silent: set[str] = set()  # the demoted ones
-        self.has_answered = False  # whether any of them ever did
+        self.silent: set[str] = set()  # names of the demoted devices
+        self.has_answered = False  # whether any device on the link has ever responded
 
 
 class DeviceHealth:
-    """Of one device. Its driver tells of answers and failures, and asks before it asks the device."""
+    """The health of one device. The driver records responses and failures, and checks it before each request."""
 
     def __init__(
         self,
@@ -36,21 +38,21 @@ class DeviceHealth:
         line: SharedLine | None = None,
         silence_ns: int = 0,
     ) -> None:
-        """`line`: one for all devices that share it. `silence_ns`: what an answer in vain costs them.
+        """`line` is shared by all devices on the link. `silence_ns` is the link time that one timeout costs.
 
-        Where all silent ones would cost more than their share, they are asked less often than `demote`
-        says.
+        If unresponsive devices would exceed their share of that time, they are retried less often than
+        `demote` specifies.
         """
         self.name: Final = name
-        self.reason = ""  # what is wrong with it, for people
-        self.doubt = ""  # why its values are not trusted although it answers
-        self.identity: dict[str, str] = {}  # what it says of itself
+        self.reason = ""  # human-readable description of the current problem
+        self.doubt = ""  # why its values are not trusted although it responds
+        self.identity: dict[str, str] = {}  # identification reported by the device
         self.scan_count = 0
         self.failure_count = 0
         self.failures_in_row = 0
-        self.is_there = False  # it answers, as far as anybody knows
-        self.has_answered = False  # ever
-        self.asked_again_ns = 0  # monotonic; while it is demoted
+        self.is_there = False  # whether the device is currently considered responsive
+        self.has_answered = False  # whether the device has ever responded
+        self.asked_again_ns = 0  # monotonic time of the next retry while demoted
         self._demote: Final = demote or defaults(Demote)()
         self._line: Final = line or SharedLine()
         self._silence_ns: Final = silence_ns
@@ -58,7 +60,7 @@ class DeviceHealth:
 
     @property
     def state(self) -> DeviceState:
-        """For the status."""
+        """The device state shown in the status."""
         if self.is_demoted:
             return "demoted"
         if self.reason or self.doubt:
@@ -67,17 +69,17 @@ class DeviceHealth:
 
     @property
     def is_demoted(self) -> bool:
-        """It failed too often, and nothing was heard of it since."""
+        """Whether the device has failed too often and has not responded since."""
         return self.name in self._line.silent
 
     def is_left_alone(self, now_ns: int) -> bool:
-        """Whether it is demoted, and it is not yet time to try again."""
+        """Return whether the device is demoted and its retry is not yet due."""
         return self.is_demoted and now_ns < self.asked_again_ns
 
     def answered(self) -> bool:
-        """It is alive. Whether it was demoted until now."""
+        """Record a response. Return whether the device was demoted until now."""
         if self.is_there and not self.failures_in_row:
-            return False  # as ever
+            return False  # fast path: already healthy
         is_back = self.is_demoted
         if is_back:
             self._line.silent.discard(self.name)
@@ -88,11 +90,11 @@ class DeviceHealth:
     def failed(
         self, reason: str, now_ns: int, *, sent_ns: int | None = None, is_refusal: bool = False
     ) -> bool:
-        """No answer, or one that cannot be used. Whether there were too many in a row: then it is demoted.
+        """Record a timeout or an unusable response. Return True if this demotes the device.
 
-        What was sent before the last failure showed is the same failure: several requests in flight, and one
-        silence, are not several failures in a row. `is_refusal`: somebody on the way says that it is not
-        there, which costs the others no more than the time that it took.
+        Requests sent before the previous failure count as part of that failure, so one outage with several
+        requests in flight counts once. `is_refusal` means that an intermediary reported the device as
+        unreachable, which costs the other devices only the time that the response took.
         """
         self.failure_count += 1
         self.reason = reason
@@ -107,7 +109,10 @@ class DeviceHealth:
         return True
 
     def demote(self, now_ns: int, *, took_ns: int | None = None) -> None:
-        """It is not there: leave it alone. `took_ns`: what it took somebody on the way to say so."""
+        """Demote the device and schedule its retry.
+
+        `took_ns` is how long an intermediary took to report the device as unreachable.
+        """
         self.is_there = False
         self._line.silent.add(self.name)
         shares = SILENT_SHARE * len(self._line.silent)

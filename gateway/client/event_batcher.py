@@ -1,4 +1,7 @@
-"""What a device reports by itself, as batches: what came together is one, while it has one cause."""
+"""Groups a device's unsolicited values into batches.
+
+Values that arrive together with one cause form one batch.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,10 @@ COMM_LOST: Final[Quality] = q.BAD | q.COMM_LOST
 
 
 class EventBatcher:
-    """Of one layout. `begin` with each cause, `add` what came, then `batches` has all of it, in order."""
+    """Builds event batches for one layout.
+
+    Call `begin` for each cause, `add` the values, then call `batches`.
+    """
 
     def __init__(
         self,
@@ -29,16 +35,17 @@ class EventBatcher:
         deadbands: Sequence[float] = (),
         lasting: Collection[int] = (),
     ) -> None:
-        """`deadbands`, by column: for `is_news`; without them every difference is news.
+        """`deadbands` gives each column's deadband for `is_news`; without it every change counts.
 
-        `lasting`: columns that say what happened once, which stays true when the device is gone.
+        `lasting` lists columns that record past events, which stay valid when the device is lost.
         """
         self.layout: Final = layout
         self.values_taken = 0
         self._limits: Final = dict(limits or {})
         self._deadbands: Final = tuple(deadbands) or (0.0,) * len(layout)
-        self._mortal: Final = tuple([one for one in range(len(layout)) if one not in lasting])
-        self._latest: Final[list[tuple[Value, Quality, int] | None]] = [None] * len(layout)  # and native bits
+        self._mortal: Final = tuple([column for column in range(len(layout)) if column not in lasting])
+        # value, quality, native bits
+        self._latest: Final[list[tuple[Value, Quality, int] | None]] = [None] * len(layout)
         self.watches: Final = Watches()
         self._cause: Cause | None = None
         self._rows: list[int] = []
@@ -50,7 +57,7 @@ class EventBatcher:
         self._done: list[Batch] = []
 
     def begin(self, cause: Cause, *, received_ns: int, monotonic_ns: int) -> None:
-        """What follows has this cause. What a device recorded says nothing of what it has now."""
+        """Set the cause of the values added next. Historical values do not update the latest values."""
         if cause is not self._cause:
             self._close(received_ns, monotonic_ns)
             self._cause = cause
@@ -65,11 +72,14 @@ class EventBatcher:
         times: Sequence[int | None],
         doubts: Sequence[Quality],
     ) -> None:
-        """Values of these columns of the layout, all as long. `times` are the device's, `doubts` theirs."""
+        """Add values for `columns`. All sequences have the same length.
+
+        `times` are the device's timestamps, and `doubts` their time quality.
+        """
         if self._cause is not Cause.HISTORY:
             latest = self._latest
-            for column, one in zip(columns, zip(values, quality, native, strict=False), strict=False):
-                latest[column] = one  # all columns are as long: having that checked would cost a fifth more
+            for column, sample in zip(columns, zip(values, quality, native, strict=False), strict=False):
+                latest[column] = sample  # lengths are equal; a strict zip would be 20% slower
         self._rows += columns
         self._values += values
         self._quality += quality
@@ -78,36 +88,38 @@ class EventBatcher:
         self._doubts += doubts
 
     def mark(self, columns: Iterable[int], quality: Quality) -> None:
-        """These points are no better than that, with the cause begun last: nothing came of them, say.
+        """Degrade these points to `quality` under the current cause, for example because no data arrived.
 
-        What is bad has no value, the others keep theirs. What is known to be as bad is not repeated.
+        A bad quality clears the value; other qualities keep it. An unchanged bad quality is not repeated.
         """
-        found: dict[int, tuple[Value, Quality, int]] = {}
+        updates: dict[int, tuple[Value, Quality, int]] = {}
         for column in columns:
             last = self._latest[column]
             if quality & q.BAD:
                 if last is None or last[:2] != (None, quality):
-                    found[column] = None, quality, 0
+                    updates[column] = None, quality, 0
             elif last is not None and last[0] is not None:
-                found[column] = last[0], q.worst(last[1], quality), last[2]
-        if found:
-            count = len(found)
-            self.values_taken -= count  # nothing was read
+                updates[column] = last[0], q.worst(last[1], quality), last[2]
+        if updates:
+            count = len(updates)
+            self.values_taken -= count  # these do not count as values read
             self.add(
-                [*found],
-                values=[value for value, _, _ in found.values()],
-                quality=[quality for _, quality, _ in found.values()],
-                native=[native for _, _, native in found.values()],
+                [*updates],
+                values=[value for value, _, _ in updates.values()],
+                quality=[quality for _, quality, _ in updates.values()],
+                native=[native for _, _, native in updates.values()],
                 times=[None] * count,
                 doubts=[q.GOOD] * count,
             )
 
     def is_known(self, column: int) -> bool:
-        """Whether anything was added of a point since the device was lost."""
+        """Return whether a value was added for the column since the device was last lost."""
         return self._latest[column] is not None
 
     def is_news(self, column: int, value: Value, quality: Quality) -> bool:
-        """Whether it differs from the last one by more than its deadband."""
+        """Return whether the quality changed or the value differs from the last one by more than the
+        deadband.
+        """
         last = self._latest[column]
         if last is None or last[1] != quality:
             return True
@@ -117,13 +129,13 @@ class EventBatcher:
         return value != before
 
     def batches(self, *, received_ns: int, monotonic_ns: int) -> list[Batch]:
-        """Everything added since the last call."""
+        """Return the batches of all values added since the last call."""
         self._close(received_ns, monotonic_ns)
         done, self._done = self._done, []
         return done
 
     def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
-        """Nothing is known of any point any more: no old value is shown."""
+        """Clear the latest values and return a batch that marks all points but the `lasting` ones as lost."""
         self._latest[:] = [None] * len(self._latest)
         self.watches.tell(tuple(self.watches), repeat(None), repeat(COMM_LOST))
         return Batch(
@@ -137,7 +149,7 @@ class EventBatcher:
         )
 
     def _close(self, received_ns: int, monotonic_ns: int) -> None:
-        """What was added becomes a batch."""
+        """Turn the pending values into a batch."""
         rows = self._rows
         if not rows:
             return
@@ -145,7 +157,7 @@ class EventBatcher:
             self._judge()
         if self.watches and self._cause is not Cause.HISTORY:
             self.watches.tell(self._rows, self._values, self._quality)
-        assert self._cause is not None  # `begin` came first
+        assert self._cause is not None  # `begin` was called first
         self.values_taken += len(rows)
         self._done.append(
             Batch(
@@ -172,13 +184,13 @@ class EventBatcher:
                 self._values[row], self._quality[row] = judged(self._values[row], self._quality[row], limit)
 
 
-def each(one: int | Sequence[int], count: int) -> Sequence[int]:
-    """A column where there may be one number for all."""
-    return (one,) * count if isinstance(one, int) else one
+def each(number: int | Sequence[int], count: int) -> Sequence[int]:
+    """Expand a single number to a column of `count` items. Return a sequence unchanged."""
+    return (number,) * count if isinstance(number, int) else number
 
 
 def chosen(column: Sequence[T], rows: Sequence[int]) -> list[T]:
-    """These rows of a column."""
+    """Return the items of `column` at the indexes in `rows`."""
     return [column[row] for row in rows]
 
 

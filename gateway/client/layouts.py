@@ -1,4 +1,4 @@
-"""The layouts of a device that is polled."""
+"""Builds the layouts of a polled device."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from gateway.core.point import Layout
 
 
 def layouts_by_scan(device: DeviceSpec) -> list[tuple[Layout, list[TagSpec]]]:
-    """A new layout for each scan class, with its tags in the order of its points."""
+    """Return a new layout for each scan class, together with its tags in point order."""
     by_scan: dict[str, list[TagSpec]] = {}
     for tag in device.tags.values():
         by_scan.setdefault(tag.model.scan, []).append(tag)

@@ -1,4 +1,4 @@
-"""What the common keys of links and tags come to: certificates, waits between connections, ranges."""
+"""Converts common link and tag settings into TLS contexts, reconnect backoffs and range limits."""
 
 from __future__ import annotations
 
@@ -17,46 +17,52 @@ from gateway.core.point import Layout
 
 
 class TlsKeys(CertificateKeys, Protocol):
-    """A link's model that may have `transport: tls`."""
+    """A link model that supports `transport: tls`."""
 
     @property
     def transport(self) -> str: ...
 
 
 def named_files(model: CertificateKeys) -> TlsFiles:
-    """Those that the configuration names."""
+    """Return the paths of the configured CA, certificate and key files."""
     named = {"ca": model.ca, "cert": model.cert, "key_file": model.key_file}
     return TlsFiles(**{key: None if name is None else Path(name) for key, name in named.items()})
 
 
 def tls_files(model: TlsKeys) -> TlsFiles:
-    """Those that the configuration names; none without TLS."""
+    """Return the configured TLS files, or no files if the link does not use TLS."""
     return named_files(model) if model.transport == "tls" else TlsFiles()
 
 
 def open_tls(
     spec: LinkSpec, model: TlsKeys, *, is_server: bool = False
 ) -> tuple[ssl.SSLContext | None, list[Problem]]:
-    """The certificates of a link read and tried; None where it has no TLS, or with a fault in its files."""
+    """Load a link's certificates and return the TLS context and any problems.
+
+    The context is None if the link does not use TLS or a file is invalid.
+    """
     if model.transport != "tls":
         return None, []
     try:
         return (server_context if is_server else client_context)(tls_files(model)), []
-    except TlsFault as fault:
-        return None, [Problem((*spec.path, fault.key), fault.found, fault.expected)]
+    except TlsFault as error:
+        return None, [Problem((*spec.path, error.key), error.found, error.expected)]
 
 
 def backoff_of(reconnect: Reconnect) -> Backoff:
-    """How long to wait before the next attempt to connect."""
+    """Return the backoff between connection attempts for these reconnect settings."""
     return Backoff(first_s=reconnect.min_ns / 1e9, limit_s=reconnect.max_ns / 1e9)
 
 
 def limits_of(device: DeviceSpec, layout: Layout) -> dict[int, Limit]:
-    """Ranges by column, of tags that are shown as they are: others are judged behind their expression."""
-    found: dict[int, Limit] = {}
+    """Return the range limits by column.
+
+    Calculated tags are omitted; they are checked after their expression.
+    """
+    limits: dict[int, Limit] = {}
     for column, point in enumerate(layout.points):
         tag = device.tags[point.tag].model
         if tag.range is not None and not tag.is_calculated:
             beyond = tag.out_of_range
-            found[column] = Limit(*tag.range, BEYOND[beyond.below], BEYOND[beyond.above])
-    return found
+            limits[column] = Limit(*tag.range, BEYOND[beyond.below], BEYOND[beyond.above])
+    return limits

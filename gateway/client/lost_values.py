@@ -1,4 +1,4 @@
-"""No value is shown as fresh once its device is gone. A lost link gets some time to come back first."""
+"""Marks the values of a lost device as bad, after a grace period in which the link may recover."""
 
 from __future__ import annotations
 
@@ -8,19 +8,19 @@ from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.ports import Sink
 
-LOOK_NS: Final = 200_000_000  # how soon to look again whether storage takes values
+LOOK_NS: Final = 200_000_000  # interval for checking whether storage accepts values again
 
 
 class Losable(Protocol):
-    """What keeps the values of a device: an `EventBatcher`, or what is around it."""
+    """A holder of a device's values, such as an `EventBatcher` or a wrapper around one."""
 
     def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
-        """Every value as bad."""
+        """Return a batch that marks every value as bad."""
         ...
 
 
 class LostValues:
-    """Of the devices of one link. Its owner calls `on_deadline` at `deadline_ns`. Each loss is told once."""
+    """Reports the lost devices of one link, once per loss. Its owner calls `on_deadline` at `deadline_ns`."""
 
     def __init__(self, sink: Sink, clock: Clock) -> None:
         self._sink: Final = sink
@@ -30,27 +30,27 @@ class LostValues:
 
     @property
     def deadline_ns(self) -> int | None:
-        """Monotonic; None while nothing is lost that was not told."""
+        """The monotonic time at which the next loss is due to be reported, or None."""
         return min(self._due.values(), default=None)
 
     def expect(self, device: Losable, at_ns: int) -> None:
-        """It is lost then, unless something is heard of it before. An earlier time stays."""
+        """Schedule the device to be reported lost at `at_ns` unless it responds. An earlier deadline is kept."""
         if device not in self._told:
             self._due[device] = min(at_ns, self._due.get(device, at_ns))
 
     def heard(self, device: Losable) -> None:
-        """It is there."""
+        """Record that the device has responded, and cancel its pending loss."""
         self._due.pop(device, None)
         self._told.discard(device)
 
     def on_deadline(self, now_ns: int) -> bool:
-        """Show the values of those that are lost as bad. Whether there were any."""
-        found = [device for device, at_ns in self._due.items() if at_ns <= now_ns]
-        if found and self._sink.is_blocked():
-            self._due.update(dict.fromkeys(found, now_ns + LOOK_NS))
+        """Mark the values of overdue devices as bad. Return whether any were marked."""
+        overdue = [device for device, at_ns in self._due.items() if at_ns <= now_ns]
+        if overdue and self._sink.is_blocked():
+            self._due.update(dict.fromkeys(overdue, now_ns + LOOK_NS))
             return False
-        for device in found:
+        for device in overdue:
             del self._due[device]
             self._told.add(device)
             self._sink.put(device.lost(received_ns=self._clock.wall_ns(), monotonic_ns=now_ns))
-        return bool(found)
+        return bool(overdue)

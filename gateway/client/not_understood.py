@@ -1,4 +1,4 @@
-"""What a peer sends that cannot be understood, as log lines with its octets, and not too many of them."""
+"""Rate-limited logging of frames that cannot be parsed, with a hex dump."""
 
 from __future__ import annotations
 
@@ -9,23 +9,23 @@ from typing import Final
 
 from gateway.core.clock import Clock
 
-LINES_MAX: Final = 10  # in …
+LINES_MAX: Final = 10  # log lines per `SPAN_NS`
 SPAN_NS: Final = 600_000_000_000
-OCTETS_MAX: Final = 256  # of one line
-KINDS_MAX: Final = 256  # that were told of once
+OCTETS_MAX: Final = 256  # octets dumped per log line
+KINDS_MAX: Final = 256  # distinct error kinds remembered for logging only once
 
 
 class NotUnderstood:
-    """Of one link or device."""
+    """Counts and logs the unparsable frames of one link or device."""
 
     def __init__(self, log: logging.Logger, *, clock: Clock, **facts: str) -> None:
-        """`facts`: what every line has."""
-        self.count = 0  # ever
+        """`facts` are extra fields for every log line."""
+        self.count = 0  # total number of unparsable frames
         self._log: Final = log
         self._clock: Final = clock
         self._facts: Final = facts
         self._lines = 0
-        self._until_ns = 0  # the end of this span
+        self._until_ns = 0  # end of the current rate limit window
         self._kinds: set[Hashable] = set()
 
     def tell(
@@ -37,10 +37,10 @@ class NotUnderstood:
         once: Hashable = None,
         is_lost: bool = True,
     ) -> None:
-        """Log it, unless there were enough lines lately.
+        """Count an unparsable frame and log it, subject to the rate limit.
 
-        `facts`: what this line has besides. `once`: a kind of it that is told of once. `is_lost`: whether
-        values may be lost by it.
+        `facts` are extra fields for this line. `once` is a key for an error kind that is logged only once.
+        `is_lost` indicates whether values may have been lost.
         """
         self.count += 1
         if once is not None:
@@ -54,9 +54,9 @@ class NotUnderstood:
         if self._lines > LINES_MAX:
             return
         more = len(octets) - OCTETS_MAX
-        shown = octets[:OCTETS_MAX].hex(" ") + (f" and {more} more" if more > 0 else "")
-        said = {**self._facts, **facts, "reason": fault, "octets": shown, "count": self.count}
+        hex_dump = octets[:OCTETS_MAX].hex(" ") + (f" and {more} more" if more > 0 else "")
+        fields = {**self._facts, **facts, "reason": fault, "octets": hex_dump, "count": self.count}
         if self._lines == LINES_MAX:
-            said["next"] = "further ones are only counted for some minutes"
-        what = "what it says is lost" if is_lost else "the rest of it counts"
-        self._log.error(f"a frame cannot be understood: {what}", extra=said)
+            fields["next"] = "further ones are only counted for some minutes"
+        consequence = "what it says is lost" if is_lost else "the rest of it counts"
+        self._log.error(f"a frame cannot be understood: {consequence}", extra=fields)

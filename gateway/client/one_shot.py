@@ -1,6 +1,6 @@
-"""A connection that is opened when it is needed: by tools, and by who sends documents.
+"""On-demand connections, for tools and document senders.
 
-What is kept open, and opened again by itself, is an `Endpoint`.
+Use an `Endpoint` for a persistent connection that reconnects automatically.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ async def open_once(
     traffic: Traffic | None = None,
     awaited: str = "",
 ) -> Pump:
-    """One attempt. Raises `LinkError` with the address and what is wrong.
+    """Make one connection attempt. Raises `LinkError` with the address and the reason.
 
-    `awaited`: what did not come in time, for that message; by default what the opener says.
+    `awaited` names what timed out in that message, and defaults to `opener.awaited`.
     """
     loop = asyncio.get_running_loop()
     try:
@@ -46,17 +46,17 @@ async def open_once(
 
 
 async def close_once(opener: Opener, pump: Pump | None) -> None:
-    """End what `open_once` gave, if it gave anything, and whatever the opener still holds."""
+    """Close the connection from `open_once`, if any, and release the opener's resources."""
     if pump is not None:
         await pump.close("done", timeout_s=CLOSE_S)
     opener.release()
 
 
 async def connect(host: HostPort, tls: TlsFiles | None, owner: Owner, *, clock: Clock) -> Pump:
-    """Over TCP, with TLS by what the files say at this moment. Raises `LinkError`."""
+    """Connect over TCP, with TLS from the current contents of the `tls` files if given. Raises `LinkError`."""
     try:
         context = None if tls is None else client_context(tls)
-    except TlsFault as fault:
-        raise LinkError(f"{fault.key}: {fault}") from None
+    except TlsFault as error:
+        raise LinkError(f"{error.key}: {error}") from None
     opener = TcpOpener(host.host, host.port, tls=context)
     return await open_once(opener, owner, clock=clock, within_s=CONNECT_S, awaited="connection")

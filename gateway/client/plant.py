@@ -1,7 +1,7 @@
-"""A small plant as pure dynamics: a hot water boiler, a tank, and the power meter that feeds both.
+"""A physical model of a small plant: a hot water boiler, a tank, and the power meter that feeds both.
 
-No clock, no I/O and no randomness of its own: the caller gives the time step and a source of noise, so a run
-with the same seed repeats itself. Units are in the names; temperatures are °C.
+It has no clock, I/O or randomness of its own. The caller supplies the time step and a noise source, so a run
+with the same seed is reproducible. Units are in the names; temperatures are °C.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import msgspec
 Noise: TypeAlias = Callable[[float], float]
 """`noise(sigma)`: one sample of a normal distribution around 0."""
 
-# Longer steps are cut into these: the dynamics stay stable whatever the clock of the caller does.
+# Longer steps are split, so that the model stays stable for any step size.
 STEP_S_MAX: Final = 0.1
 
 AMBIENT_C: Final = 20.0
@@ -43,12 +43,12 @@ class Boiler(msgspec.Struct, kw_only=True):
     state_s: float = 0.0  # time spent in this state
     pump: bool = True
     pressure_bar: float = 1.5
-    fill_bar: float = 1.2  # cold pressure of the closed circuit; it seeps away slowly and is topped up
-    load: float = 1.0  # what the building asks for, around 1
-    integral: float = 0.45  # of the PI controller, in burner output
+    fill_bar: float = 1.2  # cold pressure of the closed circuit; it leaks slowly and is topped up
+    load: float = 1.0  # the building's relative heat demand, around 1
+    integral: float = 0.45  # integral term of the PI controller, in burner output
 
     BURNER_KW = 60.0
-    BURNER_MIN = 0.2  # a gas burner cannot burn lower than this: below it, it stops
+    BURNER_MIN = 0.2  # minimum output of the gas burner; below this it stops
     LOSS_KW_PER_K = 0.6  # to the building, pump running
     STANDING_LOSS_KW_PER_K = 0.02  # through the insulation, pump stopped
     HEAT_KJ_PER_K = 90.0  # 15 litres in the boiler, the iron around it, and the primary loop
@@ -58,7 +58,7 @@ class Boiler(msgspec.Struct, kw_only=True):
     IGNITION_S = 1.5
     GAIN_PER_K = 0.12
     RESET_S = 25.0
-    RAMP_PER_S = 0.12  # the gas valve needs some 8 s from end to end
+    RAMP_PER_S = 0.12  # the gas valve takes about 8 s for its full travel
 
     @property
     def flame(self) -> bool:
@@ -70,12 +70,12 @@ class Boiler(msgspec.Struct, kw_only=True):
 
     @property
     def heat_kw(self) -> float:
-        """What the flame puts into the water."""
+        """The heat that the burner delivers to the water."""
         return self.burner * self.BURNER_KW if self.flame else 0.0
 
     @property
     def loss_kw(self) -> float:
-        """What leaves the water."""
+        """The heat that the water loses."""
         per_k = self.LOSS_KW_PER_K * self.load if self.pump else self.STANDING_LOSS_KW_PER_K
         return per_k * (self.water_c - AMBIENT_C)
 
@@ -98,7 +98,7 @@ class Boiler(msgspec.Struct, kw_only=True):
 
     def _sequence(self, dt_s: float) -> None:
         self.state_s += dt_s
-        wanted = self.pump and self.water_c < self.setpoint_c - self.HYSTERESIS_K / 2
+        needs_heat = self.pump and self.water_c < self.setpoint_c - self.HYSTERESIS_K / 2
         if self.water_c > self.LIMIT_C or self.low_water:
             if self.state is not BoilerState.FAULT:
                 self._enter(BoilerState.FAULT)
@@ -106,7 +106,7 @@ class Boiler(msgspec.Struct, kw_only=True):
             if self.water_c < self.LIMIT_C - 20.0:
                 self._enter(BoilerState.STANDBY)
         elif self.state in {BoilerState.OFF, BoilerState.STANDBY}:
-            if wanted:
+            if needs_heat:
                 self._enter(BoilerState.PURGE)
         elif self.state is BoilerState.PURGE:
             if self.state_s >= self.PURGE_S:
@@ -119,26 +119,28 @@ class Boiler(msgspec.Struct, kw_only=True):
             self._enter(BoilerState.STANDBY)
 
     def _modulate(self, dt_s: float) -> None:
-        """PI with conditional integration, then the valve's own ramp."""
+        """Update the burner output: PI control with conditional integration, limited by the valve's ramp
+        rate.
+        """
         if not self.flame:
             self.burner = 0.0
             return
         error = self.setpoint_c - self.water_c
-        wanted = self.GAIN_PER_K * error + self.integral
-        saturated = (wanted > 1.0 and error > 0.0) or (wanted < self.BURNER_MIN and error < 0.0)
+        demand = self.GAIN_PER_K * error + self.integral
+        saturated = (demand > 1.0 and error > 0.0) or (demand < self.BURNER_MIN and error < 0.0)
         if not saturated:
             self.integral += self.GAIN_PER_K * error * dt_s / self.RESET_S
-        wanted = min(max(wanted, self.BURNER_MIN), 1.0)
+        demand = min(max(demand, self.BURNER_MIN), 1.0)
         ramp = self.RAMP_PER_S * dt_s
-        self.burner += min(max(wanted - self.burner, -ramp), ramp)
+        self.burner += min(max(demand - self.burner, -ramp), ramp)
 
 
 class Tank(msgspec.Struct, kw_only=True):
-    """Water from a supply through a valve; out by gravity always, and by a pump between two levels."""
+    """A tank that is filled through a valve, and drained by gravity and by a level-controlled pump."""
 
     level_m: float = 1.1
     valve: float = 0.45  # 0..1, as commanded
-    stem: float = 0.45  # 0..1, where the valve's stem is
+    stem: float = 0.45  # 0..1, actual position of the valve stem
     pump_enabled: bool = True
     pump_running: bool = False
     pump_s: float = 4_711 * 3600.0
@@ -155,7 +157,7 @@ class Tank(msgspec.Struct, kw_only=True):
 
     @property
     def level(self) -> float:
-        """0..1 of the height."""
+        """The fill level as a fraction of the height, 0..1."""
         return self.level_m / self.HEIGHT_M
 
     @property
@@ -168,7 +170,7 @@ class Tank(msgspec.Struct, kw_only=True):
 
     @property
     def outflow_m3h(self) -> float:
-        """Torricelli through the drain, and the pump."""
+        """The outflow through the drain (Torricelli's law) plus that of the pump."""
         drain = self.DISCHARGE * self.ORIFICE_M2 * math.sqrt(2 * 9.81 * max(self.level_m, 0.0)) * 3600.0
         return drain + (self.PUMP_M3H if self.pump_running else 0.0)
 
@@ -188,7 +190,7 @@ class Tank(msgspec.Struct, kw_only=True):
 
 
 class Meter(msgspec.Struct, kw_only=True):
-    """Three phases: voltages that sag with the load, currents of two motors, a fan and lights."""
+    """A three-phase meter for two motors, a fan and lights. The voltages sag under load."""
 
     volts: tuple[float, float, float] = (231.0, 230.2, 231.6)
     amps: tuple[float, float, float] = (0.0, 0.0, 0.0)
@@ -235,10 +237,10 @@ class Meter(msgspec.Struct, kw_only=True):
         for phase, (share, open_v) in enumerate(((0.42, 231.8), (0.33, 230.9), (0.25, 232.3))):
             kw = three_phase_kw / 3 + single_kw * share
             ampere = kw * 1000.0 / (self.volts[phase] * factor)
-            wanted_v = open_v - ampere * self.GRID_OHM
+            target_v = open_v - ampere * self.GRID_OHM
             volts.append(
                 self.volts[phase]
-                + (wanted_v - self.volts[phase]) * min(dt_s / 0.5, 1.0)
+                + (target_v - self.volts[phase]) * min(dt_s / 0.5, 1.0)
                 + noise(0.06) * math.sqrt(dt_s)
             )
             amps.append(ampere)
@@ -247,14 +249,14 @@ class Meter(msgspec.Struct, kw_only=True):
 
 
 class Plant(msgspec.Struct, kw_only=True):
-    """The three machines and what connects them."""
+    """The whole plant: boiler, tank and power meter."""
 
     boiler: Boiler = msgspec.field(default_factory=Boiler)
     tank: Tank = msgspec.field(default_factory=Tank)
     meter: Meter = msgspec.field(default_factory=Meter)
 
     def step(self, dt_s: float, noise: Noise) -> None:
-        """Let `dt_s` seconds (≥ 0) pass."""
+        """Advance the simulation by `dt_s` seconds (≥ 0)."""
         while dt_s > 0.0:
             part_s = min(dt_s, STEP_S_MAX)
             dt_s -= part_s

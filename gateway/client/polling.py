@@ -1,4 +1,4 @@
-"""Devices that are read with a library, each set of points at its period. A slow one holds up no other."""
+"""Polls devices through a library, each layout at its own period. A slow device does not delay the others."""
 
 from __future__ import annotations
 
@@ -26,21 +26,21 @@ from gateway.core.quality import Quality
 from gateway.core.wire_counts import WireCounts
 from gateway.pipeline.flow.schedule import ScanSchedule, on_grid
 
-CONTINUOUS_NS: Final = 1_000_000_000  # from one scan to the next where the configuration names no period
+CONTINUOUS_NS: Final = 1_000_000_000  # delay between scans if no period is configured
 NO_COUNTS: Final = WireCounts()
 
 
 class Reading(msgspec.Struct, frozen=True, kw_only=True):
-    """What a scan found, in the order of the layout's points: as the columns of a `Batch`."""
+    """The result of a scan, in the order of the layout's points, like the columns of a `Batch`."""
 
     values: tuple[Value, ...]
     quality: Quality | tuple[Quality, ...] = q.GOOD
     source_time_ns: Times = None
-    reason: str = ""  # why some of it is bad, for people
+    reason: str = ""  # human-readable reason for any bad values
 
 
 class _Scan:
-    """The points of one layout."""
+    """The scan state of one layout."""
 
     def __init__(self, layout: Layout, health: DeviceHealth) -> None:
         self.layout: Final = layout
@@ -48,7 +48,7 @@ class _Scan:
         self.reason = ""
 
     def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
-        """The device does not answer."""
+        """Return a batch that marks all values as bad because the device does not respond."""
         values = (None,) * len(self.layout)
         return Batch(
             layout=self.layout, values=values, quality=q.BAD | q.COMM_LOST,
@@ -57,7 +57,7 @@ class _Scan:
 
 
 class Polling:
-    """Of one link. `run` until cancelled; `devices` and the counters are for its report."""
+    """Polls the devices of one link. `run` does the polling; `devices` and the counters feed the link report."""
 
     def __init__(
         self,
@@ -69,9 +69,9 @@ class Polling:
         devices: Mapping[str, DeviceHealth],
         losses: tuple[type[Exception], ...] = (),
     ) -> None:
-        """`periods`: in ns; 0 for none. `read(layout)` asks the device, which is asked one thing at a time.
+        """`periods` are in ns, 0 for none. `read(layout)` reads the device, one request at a time per device.
 
-        `losses`: what `read` raises where the device does not answer, besides `OSError` and `LinkError`.
+        `losses` are the exceptions from `read` that mean no response, besides `OSError` and `LinkError`.
         """
         self.devices: Final = dict(devices)
         self.points_read = 0
@@ -84,10 +84,10 @@ class Polling:
         self._lost: Final = LostValues(sink, clock)
         self._schedule: ScanSchedule[_Scan] = ScanSchedule()
         self._tasks = asyncio.TaskGroup()
-        self._changed: Final = asyncio.Event()  # something else is due first
+        self._changed: Final = asyncio.Event()  # set when the next deadline may have changed
 
     async def run(self) -> None:
-        """Read until cancelled."""
+        """Poll until cancelled."""
         now_ns = self._clock.monotonic_ns()
         self._schedule = ScanSchedule()
         for scan, every_ns in self._periods.items():
@@ -104,33 +104,33 @@ class Polling:
                 await wait_at_most(None if next_ns is None else max(0, next_ns - now_ns) / 1e9, self._changed)
 
     def read_now(self, device: str = "") -> None:
-        """No device waits for its next turn, or this one does not: there is a connection again, say."""
+        """Scan `device`, or all devices, immediately, for example after a reconnect."""
         for entry in self._schedule.entries():
             if device in {"", entry.key.health.name}:
                 entry.key.health.asked_again_ns = 0
                 self._start(self._schedule.hasten(entry.key))
 
     def lose(self, device: Losable) -> None:
-        """What the device tells by itself is lost, too: an `EventBatcher` with the same link."""
+        """Mark a device's unsolicited values as lost, such as those of an `EventBatcher` on the same link."""
         self._lost.expect(device, self._clock.monotonic_ns())
         self._changed.set()
 
     def heard(self, device: Losable) -> None:
-        """It tells again."""
+        """Record that the device is sending unsolicited values again."""
         self._lost.heard(device)
 
     def report(self, link: ReportedLink, wire: WireCounts = NO_COUNTS) -> LinkReport:
-        """For `LinkDriver.report`. `link`: a `ClientConnection`, or a `LocalLink`."""
+        """Build the result of `LinkDriver.report`. `link` is a `ClientConnection` or a `LocalLink`."""
         devices = self.devices.values()
         return link_report(
             link, wire, devices, points_read=self.points_read, paused_scans=self.paused_scans,
             overruns=self._overruns,
         )  # fmt: skip
 
-    # Parts
+    # Helpers
 
     def _overruns(self) -> Mapping[str, int]:
-        """Scans left out because the one before was still running, by device."""
+        """Return, by device, the number of scans skipped because the previous one was still running."""
         counts: Counter[str] = Counter()
         for entry in self._schedule.entries():
             counts[entry.key.layout.device] += entry.overruns
@@ -152,42 +152,42 @@ class Polling:
     async def _scan(self, scan: _Scan) -> None:
         started_ns, again_ns = self._clock.monotonic_ns(), None
         try:
-            found = await self._read(scan.layout)
+            reading = await self._read(scan.layout)
         except self._losses as error:
             self._fail(scan, explain(error), started_ns)
         else:
-            if self._sink.is_blocked():  # since it was asked
+            if self._sink.is_blocked():  # storage became blocked during the read
                 self.paused_scans += 1
                 again_ns = self._clock.monotonic_ns() + LOOK_NS
             else:
-                self._take(scan, found)
+                self._take(scan, reading)
         raise_if_cancelled()
         defer_ns = max(CONTINUOUS_NS, self._sink.pause_ns())
         now_ns = self._clock.monotonic_ns()
         self._start(self._schedule.done(scan, now_ns, defer_ns=defer_ns, again_ns=again_ns))
 
     def _fail(self, scan: _Scan, reason: str, started_ns: int) -> None:
-        """Its values are bad; those of the whole device, once it failed too often."""
+        """Mark a failed scan's values as lost, or all of the device's values after too many failures."""
         now_ns = self._clock.monotonic_ns()
         is_gone = scan.health.failed(reason, now_ns, sent_ns=started_ns)
-        for one in self._periods:
-            if one is scan or (is_gone and one.health is scan.health):
-                self._lost.expect(one, now_ns)
+        for other in self._periods:
+            if other is scan or (is_gone and other.health is scan.health):
+                self._lost.expect(other, now_ns)
 
-    def _take(self, scan: _Scan, found: Reading) -> None:
-        health, scan.reason = scan.health, found.reason
-        others = [one for one in self._periods if one.health is health and one is not scan]
+    def _take(self, scan: _Scan, reading: Reading) -> None:
+        health, scan.reason = scan.health, reading.reason
+        others = [other for other in self._periods if other.health is health and other is not scan]
         is_back = health.answered()
-        health.reason = scan.reason or next((one.reason for one in others if one.reason), "")
+        health.reason = scan.reason or next((other.reason for other in others if other.reason), "")
         health.scan_count += 1
-        self.points_read += len(found.values)
+        self.points_read += len(reading.values)
         self._lost.heard(scan)
         batch = Batch(
-            layout=scan.layout, values=found.values, quality=found.quality,
-            source_time_ns=found.source_time_ns,
+            layout=scan.layout, values=reading.values, quality=reading.quality,
+            source_time_ns=reading.source_time_ns,
             received_ns=self._clock.wall_ns(), monotonic_ns=self._clock.monotonic_ns(),
         )  # fmt: skip
         self._sink.put(batch)
         if is_back:
-            for one in others:
-                self._start(self._schedule.hasten(one))
+            for other in others:
+                self._start(self._schedule.hasten(other))

@@ -1,4 +1,4 @@
-"""Finds what a server shows of each column of a layout."""
+"""Maps the columns of a layout to the items that a server exposes."""
 
 from __future__ import annotations
 
@@ -13,31 +13,39 @@ T = TypeVar("T")
 
 
 def served_columns(served: Iterable[tuple[str, T]]) -> Callable[[Layout], Mapping[int, tuple[T, ...]]]:
-    """From a layout to what is served of each column. `served`: each item with the name of its point.
+    """Return a function that maps a layout to the served items of each column.
 
-    Points are matched by name, because the journal also has layouts of earlier configurations.
+    `served` contains (point name, item) pairs. Points are matched by name, because the journal also has
+    layouts of earlier configurations.
     """
     by_name: dict[str, tuple[T, ...]] = {}
-    for name, one in served:
-        by_name[name] = (*by_name.get(name, ()), one)
-    known: dict[Layout, Mapping[int, tuple[T, ...]]] = {}  # as many as the journal knows
+    for name, item in served:
+        by_name[name] = (*by_name.get(name, ()), item)
+    cache: dict[Layout, Mapping[int, tuple[T, ...]]] = {}  # bounded by the number of layouts in the journal
 
     def columns_of(layout: Layout) -> Mapping[int, tuple[T, ...]]:
-        found = known.get(layout)
-        if found is None:
+        by_column = cache.get(layout)
+        if by_column is None:
             columns = enumerate(layout.points)
-            found = {column: by_name[point.name] for column, point in columns if point.name in by_name}
-            known[layout] = found
-        return found
+            by_column = {column: by_name[point.name] for column, point in columns if point.name in by_name}
+            cache[layout] = by_column
+        return by_column
 
     return columns_of
 
 
 def columns_by_name(layouts: Iterable[Layout]) -> dict[str, tuple[Layout, int]]:
-    """Where each point is: its layout, and its column there."""
+    """Return the layout and column of each point, by point name."""
     return {point.name: (layout, column) for layout in layouts for column, point in enumerate(layout.points)}
 
 
 def stale_after(site: Site, layouts: Iterable[Layout]) -> dict[Layout, int]:
-    """After how many ns each is stale. Not of what reports by itself, which is as old as its last change."""
-    return {one: stale_after_ns(site.scans[one.scan].every_ns) for one in layouts if one.scan in site.scans}
+    """Return the age in ns at which each polled layout is stale.
+
+    Unsolicited layouts are omitted, because their values are as old as their last change.
+    """
+    return {
+        layout: stale_after_ns(site.scans[layout.scan].every_ns)
+        for layout in layouts
+        if layout.scan in site.scans
+    }

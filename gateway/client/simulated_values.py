@@ -1,7 +1,7 @@
-"""How a simulated value moves: plausibly for its unit, its range and its name, and always the same way.
+"""Generates deterministic simulated values that are plausible for a point's unit, range and name.
 
-A motion is a function of the seconds since the start alone, so that the same seed shows the same values at
-the same moments, whoever asks how often.
+A motion depends only on the seconds since the start, so the same seed gives the same values at the same
+times, however often they are read.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import msgspec
 from gateway.core.point import Point, Value
 
 Motion: TypeAlias = Callable[[float], Value]
-"""Seconds since the start → the engineering value."""
+"""A function from the seconds since the start to the engineering value."""
 
 _COUNTED_UNITS: Final = frozenset({
     "wh", "kwh", "mwh", "gwh", "varh", "kvarh", "vah", "kvah", "kj", "mj", "gj",
@@ -29,7 +29,7 @@ _COUNTED_NAME: Final = re.compile(
     r"(^|[_\-./ ])(total|energy|hours|runtime|counter|count|cycles|starts|volume|uptime|pulses)",
     re.IGNORECASE,
 )
-# Where values of a unit usually are: lower-case unit → low, high.
+# Typical value ranges: lower-case unit → low, high.
 _USUAL: Final[dict[str, tuple[float, float]]] = {
     "v": (225.0, 235.0), "kv": (10.2, 10.8), "a": (2.0, 16.0), "ma": (4.0, 20.0), "hz": (49.95, 50.05),
     "w": (400.0, 3600.0), "kw": (1.0, 25.0), "mw": (0.5, 4.0), "var": (50.0, 600.0), "kvar": (0.2, 4.0),
@@ -45,12 +45,12 @@ _USUAL: Final[dict[str, tuple[float, float]]] = {
 }  # fmt: skip
 _PLAIN: Final = (10.0, 90.0)
 _COUNTS_PER_S: Final = 0.25
-_DIGITS: Final = 6  # significant ones: nobody measures more
-FLOAT_MAX: Final = 1e9  # what simulated ones stay below
+_DIGITS: Final = 6  # significant digits, as in a real measurement
+FLOAT_MAX: Final = 1e9  # upper bound of simulated floats
 
 
 class ValueShape(enum.Enum):
-    """What a value is in its device."""
+    """The kind of value that a device stores."""
 
     SWITCH = enum.auto()
     BITS = enum.auto()
@@ -60,80 +60,82 @@ class ValueShape(enum.Enum):
 
 
 class ValueLimits(msgspec.Struct, frozen=True, kw_only=True):
-    """What fits into the place of a value in its device. `low`, `high`: of a number, as people see it."""
+    """The limits of a value's data type in the device. `low` and `high` are in engineering units."""
 
     shape: ValueShape = ValueShape.NUMBER
     low: float = -FLOAT_MAX
     high: float = FLOAT_MAX
-    is_whole: bool = False  # it has no fractions
-    is_float: bool = True  # its ends are far from where values are
+    is_whole: bool = False  # integers only
+    is_float: bool = True  # floating point: the type's limits are far beyond typical values
     bits: int = 0
     characters: int = 0
-    zone: str = ""  # behind a time
+    zone: str = ""  # time zone suffix of a timestamp
 
 
 def whole(bits: int, *, is_signed: bool = True) -> ValueLimits:
-    """Room for a whole number of so many bits."""
+    """Return the limits of an integer with the given number of bits."""
     high = (1 << bits - is_signed) - 1
     return ValueLimits(low=-high - 1 if is_signed else 0, high=high, is_whole=True, is_float=False, bits=bits)
 
 
 def motion_of(
-    point: Point, room: ValueLimits, *, seed: int, start_ns: int, is_watched: bool = False
+    point: Point, limits: ValueLimits, *, seed: int, start_ns: int, is_watched: bool = False
 ) -> Motion:
-    """How the value of a point moves. `start_ns`: wall clock at second 0, for clocks in devices.
+    """Return the function that generates a point's values. Writable points stay constant until written.
 
-    `is_watched`: it is the counter by which a gateway sees that the device works: it moves all the time.
-    What can be written stands still until somebody writes it.
+    `start_ns` is the wall clock at second 0, for device clocks. `is_watched` marks the watchdog counter by
+    which a gateway detects that the device is alive; it changes constantly.
     """
-    dice = random.Random(f"{seed}/{point.name}")  # noqa: S311 - guards nothing
-    if room.shape is ValueShape.TEXT:
-        return _still(f"SIM-{point.tag}".encode("ascii", "replace").decode()[: room.characters])
-    if room.shape is ValueShape.TIME:
-        return _clock(room.zone, start_ns)
-    if room.shape is ValueShape.SWITCH:
+    dice = random.Random(f"{seed}/{point.name}")  # noqa: S311 - not used for security
+    if limits.shape is ValueShape.TEXT:
+        return _still(f"SIM-{point.tag}".encode("ascii", "replace").decode()[: limits.characters])
+    if limits.shape is ValueShape.TIME:
+        return _clock(limits.zone, start_ns)
+    if limits.shape is ValueShape.SWITCH:
         return _still(value=False) if point.writable else _switching(dice)
-    if room.shape is ValueShape.BITS or (point.flags and not point.labels):
-        return _still(value=0) if point.writable else _walking(max(1, room.bits), dice)
+    if limits.shape is ValueShape.BITS or (point.flags and not point.labels):
+        return _still(value=0) if point.writable else _walking(max(1, limits.bits), dice)
     if point.labels:
         codes = [code for code, _text in point.labels]
         return _still(codes[0]) if point.writable else _stepping(codes, dice)
-    low, high, is_whole = room.low, room.high, room.is_whole
+    low, high, is_whole = limits.low, limits.high, limits.is_whole
     if is_watched:
         return _counting(0, low=low, high=high, per_s=10.0, is_whole=True)
     if not point.writable and is_counted(point):
         return _counting(dice.uniform(100, 9000), low=low, high=high, per_s=_COUNTS_PER_S, is_whole=is_whole)
-    low, high = _usual(point, room)
+    low, high = _usual(point, limits)
     if point.writable:
         return _still(_rounded((low + high) / 2, is_whole=is_whole))
     return _waving(low, high, dice, is_whole=is_whole)
 
 
 def is_counted(point: Point) -> bool:
-    """Whether a value only grows, by its unit and its name."""
+    """Return whether the point's unit or name indicates an increasing counter."""
     return point.unit.lower() in _COUNTED_UNITS or bool(_COUNTED_NAME.search(f"_{point.tag}"))
 
 
-def _usual(point: Point, room: ValueLimits) -> tuple[float, float]:
-    """Where the value moves: inside its range, else where such values are, and inside what fits."""
-    low, high = room.low, room.high
-    wanted = _USUAL.get(point.unit.lower(), _PLAIN)
+def _usual(point: Point, limits: ValueLimits) -> tuple[float, float]:
+    """Return the range to simulate, from the point's range or its unit's typical values, within the type's
+    limits.
+    """
+    low, high = limits.low, limits.high
+    preferred = _USUAL.get(point.unit.lower(), _PLAIN)
     if point.low is not None and point.high is not None:
-        is_known = point.unit.lower() in _USUAL and point.low <= wanted[0] and wanted[1] <= point.high
+        is_known = point.unit.lower() in _USUAL and point.low <= preferred[0] and preferred[1] <= point.high
         if not is_known:
             quarter = (point.high - point.low) / 4
-            wanted = (point.low + quarter, point.high - quarter)
+            preferred = (point.low + quarter, point.high - quarter)
     else:
         if point.low is not None:
-            wanted = (max(wanted[0], point.low), max(wanted[1], point.low + 1))
+            preferred = (max(preferred[0], point.low), max(preferred[1], point.low + 1))
         if point.high is not None:
-            wanted = (min(wanted[0], point.high - 1), min(wanted[1], point.high))
-    if wanted[0] >= low and wanted[1] <= high:
-        return wanted
-    if room.is_float:
-        return max(low, wanted[0]), min(high, wanted[1])
+            preferred = (min(preferred[0], point.high - 1), min(preferred[1], point.high))
+    if preferred[0] >= low and preferred[1] <= high:
+        return preferred
+    if limits.is_float:
+        return max(low, preferred[0]), min(high, preferred[1])
     third = (high - low) / 3
-    inside = (max(wanted[0], low), min(wanted[1], high))
+    inside = (max(preferred[0], low), min(preferred[1], high))
     return inside if inside[0] < inside[1] else (low + third, high - third)
 
 
@@ -146,7 +148,7 @@ def _still(value: Value) -> Motion:
 
 
 def _waving(low: float, high: float, dice: random.Random, *, is_whole: bool) -> Motion:
-    """A sine, a triangle or a saw tooth, with a smaller and quicker wave on it."""
+    """Return a sine, triangle or sawtooth wave with a smaller, faster ripple on top."""
     middle, swing = (low + high) / 2, (high - low) / 2
     period_s, ripple_s = dice.uniform(40, 180), dice.uniform(3, 9)
     phase, ripple_phase = dice.random(), dice.random()
@@ -169,27 +171,27 @@ def _triangle(turns: float) -> float:
 
 
 def _saw(turns: float) -> float:
-    """A slow ramp up, a quick one down."""
+    """Return a sawtooth sample: a slow ramp up and a fast ramp down."""
     part = turns % 1
     return part / 0.45 - 1 if part < 0.9 else (0.95 - part) / 0.05
 
 
 def _counting(first: float, *, low: float, high: float, per_s: float, is_whole: bool) -> Motion:
-    """Grows, and begins again where the registers end."""
+    """Return an increasing counter that wraps around at `high`."""
     first = max(first, low, 0.0)
-    room = high - first + (1 if is_whole else 0)
-    if room <= 0:
-        first, room = low, max(high - low, 1.0)
+    span = high - first + (1 if is_whole else 0)
+    if span <= 0:
+        first, span = low, max(high - low, 1.0)
 
     def count(second: float) -> Value:
-        value = first + (second * per_s) % room
+        value = first + (second * per_s) % span
         return math.floor(value) if is_whole else round(value, 3)
 
     return count
 
 
 def _stepping(codes: list[int], dice: random.Random) -> Motion:
-    """From one code to the next."""
+    """Return a motion that cycles through the codes."""
     stay_s, offset = dice.uniform(4, 12), dice.randrange(len(codes))
     return lambda second: codes[(int(second / stay_s) + offset) % len(codes)]
 
@@ -200,7 +202,7 @@ def _switching(dice: random.Random) -> Motion:
 
 
 def _walking(bits: int, dice: random.Random) -> Motion:
-    """One bit after the other."""
+    """Return a motion that sets one bit at a time, in turn."""
     stay_s, offset = dice.uniform(3, 9), dice.randrange(bits)
     return lambda second: 1 << (int(second / stay_s) + offset) % bits
 

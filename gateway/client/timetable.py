@@ -1,4 +1,4 @@
-"""When a device is to be asked for what: names and times, without asking anything."""
+"""A schedule of named requests to a device. It only tracks due times and sends nothing."""
 
 from __future__ import annotations
 
@@ -15,44 +15,44 @@ class _Period(msgspec.Struct, frozen=True):
 
 
 class Timetable:
-    """Of one device. Times are monotonic, in ns."""
+    """The request schedule of one device. Times are monotonic, in ns."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock: Final = clock
-        self._due: dict[str, int] = {}  # by name
+        self._due: dict[str, int] = {}  # due time by request name
         self._periods: dict[str, _Period] = {}
 
     def __contains__(self, name: str) -> bool:
         return name in self._due
 
     def repeat(self, name: str, every_ns: int, now_ns: int, *, by_clock: bool = False) -> None:
-        """Due in `every_ns` and then each time after it, unless it has a period already.
+        """Schedule `name` every `every_ns`, unless it already has a period.
 
-        `by_clock`: at each quarter of an hour, hour … of the clock on the wall, as energy is counted.
+        `by_clock` aligns it to the wall clock, such as each quarter of an hour, as energy metering requires.
         """
         if name not in self._periods:
             self._periods[name] = _Period(every_ns, by_clock)
             self._due[name] = self._next_by_clock(every_ns, now_ns) if by_clock else now_ns + every_ns
 
     def set(self, name: str, at_ns: int) -> None:
-        """Then, and not when it was due before."""
+        """Schedule `name` at `at_ns`, replacing its previous due time."""
         self._due[name] = at_ns
 
     def set_by(self, name: str, at_ns: int) -> None:
-        """Then at the latest."""
+        """Schedule `name` at `at_ns`, unless it is already due earlier."""
         self._due[name] = min(at_ns, self._due.get(name, at_ns))
 
     def clear(self) -> None:
-        """Nothing is due, and nothing has a period."""
+        """Remove all due times and periods."""
         self._due.clear()
         self._periods.clear()
 
     def next_ns(self) -> int | None:
-        """When the first thing is due."""
+        """Return the earliest due time, or None."""
         return min(self._due.values(), default=None)
 
     def take(self, now_ns: int) -> list[str]:
-        """What is due now; what has a period is due again, in step with the last time unless that is over."""
+        """Return the names that are due, and reschedule the periodic ones, keeping their phase if possible."""
         names = [name for name, due_ns in self._due.items() if due_ns <= now_ns]
         for name in names:
             due_ns, period = self._due.pop(name), self._periods.get(name)

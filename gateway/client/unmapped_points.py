@@ -1,4 +1,4 @@
-"""Points that a device reports and no tag has: each is named in the log, once."""
+"""Logs, once each, the points that a device reports but that no tag is configured for."""
 
 from __future__ import annotations
 
@@ -8,43 +8,45 @@ from typing import Final
 
 from gateway.client.ranges import ranges_in_words
 
-NAMED_MAX: Final = 100_000  # of one device
-GATHER_NS: Final = 5_000_000_000  # how long to gather them for one line
+NAMED_MAX: Final = 100_000  # addresses logged per device
+GATHER_NS: Final = 5_000_000_000  # how long addresses are collected for one log line
 
 _log = logging.getLogger("gateway.link")
 
 
 class UnmappedPoints:
-    """Of one device."""
+    """The unmapped points of one device."""
 
     def __init__(self, device: str) -> None:
-        self.count = 0  # reports of such points
+        self.count = 0  # number of reports of unmapped points
         self._device: Final = device
-        self._told: dict[str, set[int]] = {}  # by kind; at most NAMED_MAX, with those to come
+        self._told: dict[str, set[int]] = {}  # logged addresses by kind; at most NAMED_MAX including `_new`
         self._new: dict[str, set[int]] = {}
         self._room = NAMED_MAX
 
     @property
     def is_new(self) -> bool:
-        """Whether there is something to tell."""
+        """Whether there are addresses that have not been logged yet."""
         return bool(self._new)
 
     def note(self, addresses: Iterable[int], kind: str = "") -> None:
-        """More reports. `kind`: what stands in front of the addresses where users write them: "ai"."""
-        found = list(addresses)
-        self.count += len(found)
-        new = set(found) - self._told.get(kind, set()) - self._new.get(kind, set())
+        """Record reports of unmapped addresses. `kind` is their prefix in the configuration, such as "ai"."""
+        reported = list(addresses)
+        self.count += len(reported)
+        new = set(reported) - self._told.get(kind, set()) - self._new.get(kind, set())
         if new and self._room >= len(new):
             self._room -= len(new)
             self._new.setdefault(kind, set()).update(new)
 
     def tell(self) -> None:
-        """One line for all that came up to now."""
+        """Log all new addresses in one line."""
         if not self._new:
             return
-        kinds = [(f"{kind}:" if kind else "") + ranges_in_words(found) for kind, found in self._new.items()]
+        kinds = [
+            (f"{kind}:" if kind else "") + ranges_in_words(addresses) for kind, addresses in self._new.items()
+        ]
         facts = {"device": self._device, "addresses": "; ".join(kinds)}
         _log.info("device reports points that no tag has", extra=facts)
-        for kind, found in self._new.items():
-            self._told.setdefault(kind, set()).update(found)
+        for kind, addresses in self._new.items():
+            self._told.setdefault(kind, set()).update(addresses)
         self._new = {}

@@ -1,4 +1,4 @@
-"""Commands that wait for a point to show what they wrote."""
+"""Callbacks of commands that wait to read back the value they wrote."""
 
 from __future__ import annotations
 
@@ -14,23 +14,23 @@ Tell: TypeAlias = Callable[[Value, Quality], None]
 
 
 class Watches(dict[int, list[Tell]]):
-    """Of one layout, by column. It is empty, and so false, while nobody waits."""
+    """The read-back callbacks of one layout, by column. Empty, and therefore false, while no command waits."""
 
-    def watch(self, column: int, tell: Tell) -> bool:
-        """Have each new value of a point told; False where too many wait for one already."""
+    def watch(self, column: int, callback: Tell) -> bool:
+        """Register a callback for each new value of a column. Return False if there are too many watches."""
         if sum(map(len, self.values())) >= WATCHES_MAX:
             return False
-        self.setdefault(column, []).append(tell)
+        self.setdefault(column, []).append(callback)
         return True
 
-    def unwatch(self, column: int, tell: Tell) -> None:
-        """No more."""
-        self[column].remove(tell)
+    def unwatch(self, column: int, callback: Tell) -> None:
+        """Remove a callback that `watch` registered."""
+        self[column].remove(callback)
         if not self[column]:
             del self[column]
 
     def tell(self, columns: Iterable[int], values: Iterable[Value], qualities: Iterable[Quality]) -> None:
-        """These points have new values."""
+        """Pass new values to the callbacks of their columns."""
         for column, value, quality in zip(columns, values, qualities, strict=False):
-            for tell in tuple(self.get(column, ())):
-                tell(value, quality)
+            for callback in tuple(self.get(column, ())):
+                callback(value, quality)

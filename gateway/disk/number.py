@@ -1,4 +1,4 @@
-"""A number that only grows, on disk twice, so that it can be renewed in place even on a full disk."""
+"""An increasing number, stored in two slots so that it can be updated in place even on a full disk."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from zlib import crc32
 from gateway.disk.filesystem import File, FileSystem
 
 _SLOT: Final = struct.Struct("<8sQ")
-_MAGIC: Final = b"EGWEPOCH"  # as the first such number was
-_SLOT_BYTES: Final = 4096  # one page each: a torn write harms only one
+_MAGIC: Final = b"EGWEPOCH"  # named after the epoch, the first number stored this way
+_SLOT_BYTES: Final = 4096  # one page per slot, so a torn write damages only one slot
 _CHECK_BYTES: Final = 4
 
 
 class NumberFile:
-    """Two slots, the higher valid one counts, the other one is written next."""
+    """A file with two slots. The higher valid number is current, and the next write goes to the other slot."""
 
     def __init__(self, path: Path, *, filesystem: FileSystem) -> None:
         self._path = path
         self._filesystem = filesystem
 
     def read(self) -> list[int]:
-        """The number in each of the two slots, 0 where there is none that is valid. Raises `OSError`."""
+        """Return the number in each of the two slots, 0 for an invalid slot. Raises `OSError`."""
         try:
             file = self._filesystem.open_read(self._path)
         except FileNotFoundError:
@@ -34,7 +34,7 @@ class NumberFile:
             file.close()
 
     def write(self, number: int) -> None:
-        """Durable once it returns. Raises `OSError`."""
+        """Write the number durably. Raises `OSError`."""
         slots = self.read()
         slot = slots.index(min(slots))
         try:
@@ -42,7 +42,7 @@ class NumberFile:
         except FileNotFoundError:
             file, is_new = self._filesystem.create(self._path), True
         try:
-            if is_new:  # room for both, so that no later number needs any
+            if is_new:  # allocate both slots now, so that later writes need no free space
                 file.append(bytes(2 * _SLOT_BYTES))
                 file.close()
                 file = self._filesystem.open(self._path)

@@ -1,8 +1,8 @@
-"""One record of a log: `header | crc32 | body`, found again even where the bytes before it are damaged.
+"""The log record format: `header | crc32 | body`. A record can be located even after damaged bytes.
 
-Header, little endian: marker (2), type u8, flags u8, body length u32, epoch u32, stream u32, seq u64,
-time i64 (ns since 1970-01-01 UTC). The checksum covers header and body and starts at the segment's salt,
-so that bytes of another segment never pass for a record of this one.
+Header, little endian: marker (2), type u8, flags u8, body length u32, epoch u32, stream u32, seq u64, time
+i64 (ns since 1970-01-01 UTC). The checksum covers header and body and is seeded with the segment's salt, so
+that bytes from another segment are never mistaken for a record of this one.
 """
 
 from __future__ import annotations
@@ -15,10 +15,13 @@ from zlib import crc32
 import msgspec
 
 Position: TypeAlias = tuple[int, int]
-"""(epoch, seq), compared as a tuple. Within a log it never falls; of data records it always rises."""
+"""A log position, (epoch, seq), compared as a tuple.
+
+It never decreases, and strictly increases for data records.
+"""
 
 Record: TypeAlias = tuple[Position, int, int, bytes]
-"""Position, stream, time (ns since 1970), body: what `encode` takes behind the type."""
+"""Position, stream, time (ns since 1970) and body: the arguments of `encode` after the type."""
 
 MARKER: Final = b"\xe9\x67"
 _HEAD: Final = struct.Struct("<2sBBIIIQq")
@@ -27,63 +30,64 @@ _CRC: Final = struct.Struct("<I")
 HEAD_BYTES: Final = _HEAD.size
 _FLAGS_AT: Final = 3
 OVERHEAD_BYTES: Final = _CHECK.size
-BODY_BYTES_MAX: Final = 16 << 20  # ours: a record must fit in memory several times over
+BODY_BYTES_MAX: Final = 16 << 20  # our own limit: several copies of a record must fit in memory
 
 FOOTER: Final = 255
 """Type of the record that seals a segment."""
 BLOCK: Final = 254
-"""Type of a record that holds several others, compressed; its position is that of the first."""
+"""Type of a record that holds several compressed records. It has the position of the first."""
 VOID: Final = 253
-"""Type of a record that says nothing: where a write had a hole. Types below belong to the log's owner."""
+"""Type of a filler record that covers a hole in a write. Lower type numbers are defined by the log's owner.
+"""
 
 STARTS: Final = 1
-"""Flag of a record before which everything was durable when it was written."""
+"""Flag on the first record of a write: all earlier records were already durable."""
 _FLAGS: Final = STARTS
 
 
 class Entry(msgspec.Struct, gc=False):
-    """One record as it stands in a segment. A control record has the position of the data before."""
+    """A record read from a segment. A control record has the position of the preceding data record."""
 
     type: int
     position: Position
-    stream: int  # the owner's; 0 for control records
+    stream: int  # defined by the log's owner; 0 for control records
     time_ns: int
     body: bytes
-    offset: int  # of the header in the file; of a record out of a block, the block's
+    offset: int  # file offset of the header, or of the enclosing block
     flags: int = 0
 
     @property
     def end(self) -> int:
-        """Offset of the byte after it; for a record that stands in the file itself."""
+        """The file offset just past the record. Not valid for a record unpacked from a block."""
         return self.offset + OVERHEAD_BYTES + len(self.body)
 
 
 class Damage(msgspec.Struct, frozen=True):
-    """Bytes of a segment that are no record. What stood there was above `after` and below `before`."""
+    """A corrupt byte range in a segment. The lost records had positions between `after` and `before`."""
 
     segment: str
     offset: int
     length: int
     after: Position
-    before: Position | None  # None: nothing valid follows in this segment
+    before: Position | None  # None if no valid record follows in this segment
     reason: str = "checksum does not match"
 
     def __str__(self) -> str:
         until = f"and before {self.before}" if self.before else "to the end of the segment"
-        where = f"{self.segment} at byte {self.offset}"
-        return f"{where}: {self.length} bytes, records after {self.after} {until}: {self.reason}"
+        location = f"{self.segment} at byte {self.offset}"
+        return f"{location}: {self.length} bytes, records after {self.after} {until}: {self.reason}"
 
 
 def encode(
     kind: int, position: Position, stream: int, time_ns: int, body: bytes, salt: int, flags: int = 0
 ) -> bytes:
-    """The bytes of one record."""
+    """Encode one record."""
     head = _HEAD.pack(MARKER, kind, flags, len(body), position[0], stream, position[1], time_ns)
     return b"".join((head, _CRC.pack(crc32(body, crc32(head, salt))), body))
 
 
 def encode_all(kind: int, records: Sequence[Record], salt: int) -> list[bytes]:
-    """The bytes of each of some records."""
+    """Encode several records and return the bytes of each."""
     pack, pack_check, join = _HEAD.pack, _CRC.pack, b"".join
     encoded = []
     for (epoch, seq), stream, time_ns, body in records:
@@ -93,7 +97,10 @@ def encode_all(kind: int, records: Sequence[Record], salt: int) -> list[bytes]:
 
 
 def entry_at(data: bytes, start: int, salt: int, base: int) -> Entry | None:
-    """The record whose header starts at `start`, None where no whole, valid one does; `base` is data[0]'s."""
+    """Decode the record at `start`, or return None if it is incomplete or invalid.
+
+    `base` is the file offset of `data[0]`.
+    """
     if len(data) - start < OVERHEAD_BYTES:
         return None
     marker, kind, flags, length, epoch, stream, seq, time_ns, check = _CHECK.unpack_from(data, start)
@@ -107,15 +114,15 @@ def entry_at(data: bytes, start: int, salt: int, base: int) -> Entry | None:
 
 
 def entries(data: bytes, start: int, salt: int, base: int) -> Iterator[Entry]:
-    """Valid records one after the other, up to the first that is not whole or not valid."""
+    """Yield consecutive records, stopping at the first incomplete or invalid one."""
     unpack, overhead, head_bytes, marker = _CHECK.unpack_from, OVERHEAD_BYTES, HEAD_BYTES, MARKER
     last = len(data) - overhead
     while start <= last:
-        found, kind, flags, length, epoch, stream, seq, time_ns, check = unpack(data, start)
+        actual_marker, kind, flags, length, epoch, stream, seq, time_ns, check = unpack(data, start)
         body_start = start + overhead
         body = data[body_start : body_start + length]
         if (
-            found != marker
+            actual_marker != marker
             or flags & ~_FLAGS
             or len(body) != length
             or crc32(body, crc32(data[start : start + head_bytes], salt)) != check
@@ -126,7 +133,7 @@ def entries(data: bytes, start: int, salt: int, base: int) -> Iterator[Entry]:
 
 
 def length_at(data: bytes, start: int) -> int | None:
-    """Whole length that a header at `start` claims; None where no header can stand there."""
+    """Return the total record length declared by the header at `start`, or None if the header is invalid."""
     if len(data) - start < OVERHEAD_BYTES:
         return None
     marker, _, flags, length, *_ = _HEAD.unpack_from(data, start)
@@ -136,11 +143,11 @@ def length_at(data: bytes, start: int) -> int | None:
 
 
 def position_of(data: bytes) -> Position:
-    """Of a record that `encode` made."""
+    """Return the position of an encoded record."""
     _, _, _, _, epoch, _, seq, _ = _HEAD.unpack_from(data)
     return epoch, seq
 
 
 def flags_of(data: bytes) -> int:
-    """Of a record that `encode` made."""
+    """Return the flags of an encoded record."""
     return data[_FLAGS_AT]

@@ -1,4 +1,4 @@
-"""What is left of a log after whatever happened to it: found, cut where torn, and told."""
+"""Crash recovery for a log: finds its segments, truncates a torn tail and reports damage."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from gateway.disk.segment import (
 )
 
 _CHUNK_BYTES: Final = 1 << 20
-UNFINISHED: Final = ".tmp"  # at the end of the name of a file that is being rewritten
+UNFINISHED: Final = ".tmp"  # suffix of a file that is being rewritten
 
 Visit: TypeAlias = Callable[[Segment, Entry], None]
-"""Called for every record of a segment that had to be read, in order."""
+"""Callback that receives, in order, each record of a segment that had to be scanned."""
 
 
 class Cut(msgspec.Struct, frozen=True):
-    """An end of a log that was being written when the power went: never acknowledged, removed."""
+    """A torn log tail that was truncated. It was being written at a power loss and was never acknowledged."""
 
     segment: str
     offset: int
@@ -45,23 +45,23 @@ class Cut(msgspec.Struct, frozen=True):
 
 
 class Recovered(msgspec.Struct, kw_only=True):
-    """The segments in order, and what was wrong with them.
+    """The result of recovery: the segments in order, and the problems found in them.
 
-    `holes`: in the last write of all, which was not finished when the power went. Nobody was promised what
-    stood there, unless the disk lost it after it had said that it is durable. They are marked as void.
+    `holes` are gaps in the final write, which a power loss interrupted. Their data was never acknowledged,
+    unless the disk lost it after reporting it durable. They are marked as void.
     """
 
     segments: list[Segment]
     cuts: list[Cut]
     holes: list[Damage]
     damage: list[Damage]
-    index_max: int  # highest ever seen, 0 for none
+    index_max: int  # highest segment index seen, 0 if there is none
 
 
 def scan(file: File, segment: Segment, visit: Visit) -> tuple[list[Damage], int]:
-    """Read a whole segment, correcting what is known; also says where its last write began.
+    """Scan a segment and update its metadata. Return the damage and the offset of its last write.
 
-    The last damage has no `before` if the end is bad.
+    If the end of the file is corrupt, the last damage has no `before`.
     """
     end = file.size()
     scanner = Scanner(file, name=segment.name, salt=segment.salt, after=segment.after)
@@ -76,23 +76,24 @@ def scan(file: File, segment: Segment, visit: Visit) -> tuple[list[Damage], int]
 
 
 def recover(filesystem: FileSystem, directory: Path, visit: Visit) -> Recovered:
-    """Open a log's directory: sealed segments by their footer, others by reading them; the torn end is cut.
+    """Recover the log in `directory` and truncate a torn tail.
 
-    Raises `OSError`, and `StorageError` for a format that is newer than this program.
+    Sealed segments are loaded from their footers, and the others are scanned. Raises `OSError`, or
+    `StorageError` if the format is newer than this program supports.
     """
     listed = _finish_rewriting(filesystem, directory)
     names = sorted((parsed, name) for name in listed if (parsed := parse_name(name)))
     index_max = max((cover.upto for name in listed if (cover := parse_cover(name))), default=0)
-    found = Recovered(segments=[], cuts=[], holes=[], damage=[], index_max=index_max)
+    recovered = Recovered(segments=[], cuts=[], holes=[], damage=[], index_max=index_max)
     for number, (_, name) in enumerate(names, 1):
-        segment = _open(filesystem, directory / name, visit, found, is_tail=number == len(names))
+        segment = _open(filesystem, directory / name, visit, recovered, is_tail=number == len(names))
         if segment is not None:
-            found.segments.append(segment)
-    return found
+            recovered.segments.append(segment)
+    return recovered
 
 
 def superseded(names: Iterable[str]) -> list[str]:
-    """Of the files in a log's directory those that another one stands for."""
+    """Return the segment files that a rewritten segment has replaced."""
     covers = {name: cover for name in names if (cover := parse_cover(name))}
     rewritten = [cover for cover in covers.values() if cover.generation]
     return [
@@ -105,7 +106,7 @@ def superseded(names: Iterable[str]) -> list[str]:
 
 
 def _finish_rewriting(filesystem: FileSystem, directory: Path) -> list[str]:
-    """Remove what a crash left of a rewriting: files half written, and those that a whole one stands for."""
+    """Delete partial and superseded files left by an interrupted rewrite, and return the remaining names."""
     names = filesystem.listdir(directory)
     stale = superseded(names) + [name for name in names if name.endswith(UNFINISHED)]
     for name in stale:
@@ -116,21 +117,21 @@ def _finish_rewriting(filesystem: FileSystem, directory: Path) -> list[str]:
 
 
 def _open(
-    filesystem: FileSystem, path: Path, visit: Visit, found: Recovered, *, is_tail: bool
+    filesystem: FileSystem, path: Path, visit: Visit, recovered: Recovered, *, is_tail: bool
 ) -> Segment | None:
     file = filesystem.open(path) if is_tail else filesystem.open_read(path)
     try:
         segment = read_footer(file, path, file.size())
-        return segment or _read(filesystem, file, path, visit, found, is_tail=is_tail)
+        return segment or _read(filesystem, file, path, visit, recovered, is_tail=is_tail)
     finally:
         file.close()
 
 
 def _read(
-    filesystem: FileSystem, file: File, path: Path, visit: Visit, found: Recovered, *, is_tail: bool
+    filesystem: FileSystem, file: File, path: Path, visit: Visit, recovered: Recovered, *, is_tail: bool
 ) -> Segment | None:
     index, salt = parse_name(path.name) or (0, 0)
-    before = found.segments[-1].last if found.segments else (0, 0)
+    before = recovered.segments[-1].last if recovered.segments else (0, 0)
     head = file.pread(HEADER_BYTES, 0)
     header = read_header(head, path)
     after = before if header is None else header
@@ -139,40 +140,42 @@ def _read(
         segment.format = format_of(head)
     damage, write_at = scan(file, segment, visit)
     if header is None and is_tail and write_at == HEADER_BYTES < segment.size:
-        # Nothing was written after it: the power went in the write that began the segment.
+        # No later write exists, so power was lost during the segment's first write.
         file.pwrite(encode_header(segment, lane=0, created_ns=0), 0)
         file.fdatasync()
-        found.holes.append(Damage(path.name, 0, HEADER_BYTES, after, after, "the header was never finished"))
+        recovered.holes.append(
+            Damage(path.name, 0, HEADER_BYTES, after, after, "the header was never finished")
+        )
         header = after
-    # A segment without its footer stays open for appending only as the tail with a sound header.
+    # A segment without a footer stays appendable only if it is the last one and its header is valid.
     segment.sealed = not is_tail or header is None
     if header is None:
         if is_tail and segment.size <= HEADER_BYTES:
-            found.cuts.append(Cut(path.name, 0, segment.size, after))
+            recovered.cuts.append(Cut(path.name, 0, segment.size, after))
             filesystem.unlink(path)
             filesystem.sync_directory(path.parent)
             return None
         length = min(HEADER_BYTES, segment.size)
-        found.damage.append(Damage(path.name, 0, length, after, after, "header is damaged"))
+        recovered.damage.append(Damage(path.name, 0, length, after, after, "header is damaged"))
     if is_tail and damage and damage[-1].before is None:
         torn = damage.pop()
         file.truncate(torn.offset)
         file.fdatasync()
-        found.cuts.append(Cut(path.name, torn.offset, torn.length, torn.after))
+        recovered.cuts.append(Cut(path.name, torn.offset, torn.length, torn.after))
         segment.size = segment.committed = segment.planned = torn.offset
-    if is_tail and header is not None and segment.format > 1:  # format 1 does not say where a write began
-        # What is too short for a record that says nothing stays, and is told as damage.
-        holes = [one for one in damage if one.offset >= write_at and one.length >= record.OVERHEAD_BYTES]
-        damage = [one for one in damage if one not in holes]
+    if is_tail and header is not None and segment.format > 1:  # format 1 does not mark the start of a write
+        # A gap too short for a void record is left in place and reported as damage.
+        holes = [gap for gap in damage if gap.offset >= write_at and gap.length >= record.OVERHEAD_BYTES]
+        damage = [gap for gap in damage if gap not in holes]
         for hole in holes:
             _void(file, hole, salt)
-        found.holes.extend(holes)
-    found.damage.extend(damage)
+        recovered.holes.extend(holes)
+    recovered.damage.extend(damage)
     return segment
 
 
 def _void(file: File, hole: Damage, salt: int) -> None:
-    """Make a hole a record that says nothing, with what stood in it, so that it is told once."""
+    """Turn a hole into a void record, keeping its bytes as the body, so that it is reported only once."""
     body = file.pread(hole.length, hole.offset)[record.OVERHEAD_BYTES :]
     file.pwrite(record.encode(VOID, hole.after, 0, 0, body, salt), hole.offset)
     file.fdatasync()

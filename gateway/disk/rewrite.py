@@ -1,7 +1,7 @@
-"""Sealed segments made into one that is smaller, durably: beside them first, then in their place.
+"""Compacts sealed segments into one smaller segment, which is written alongside them and then replaces them.
 
-Crash-safe at every step: a file whose name says that it is not finished is removed at the next start. One
-that is finished stands for those it was made of (see `SegmentRange`), and those that remain are removed then.
+Every step is crash-safe. A file with the temporary suffix is deleted at the next start. A finished file
+supersedes its sources (see `SegmentRange`), and any that remain are deleted at the next start too.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _WRITE_BYTES: Final = 1 << 18
 def read(
     filesystem: FileSystem, segments: Iterable[Segment], report: Callable[[Segment, Damage], None]
 ) -> Iterator[tuple[Segment, Entry]]:
-    """Every record of the owner's, in order. Blocking. Raises `OSError`."""
+    """Yield all records except the log's internal ones, in order. Blocking. Raises `OSError`."""
     for segment in segments:
         file = filesystem.open_read(segment.path)
         try:
@@ -61,13 +61,13 @@ def rewrite(
     placed: Callable[[Entry], None],
     note: Callable[[Segment], bytes],
 ) -> Segment:
-    """The new segment, durable, with `entries` in it.
+    """Write `entries` durably to a new segment and return it.
 
-    `placed(entry)` is told of each with the offset planned for it; `note(segment)` is asked for the footer's
-    when all are written.
+    `placed(entry)` is called for each entry with its planned offset set. `note(segment)` is called after the
+    last entry and returns the metadata for the footer.
 
-    `sources` are sealed neighbours. They stay; `Log.replace` puts the new one in their place. Blocking.
-    Raises `OSError`, and what `entries` raises, and leaves nothing behind then.
+    `sources` are adjacent sealed segments. They are not deleted; `Log.replace` swaps in the new segment.
+    Blocking. Raises `OSError` or any exception from `entries`, and then leaves no files behind.
     """
     first, last = sources[0], sources[-1]
     generation = max(segment.cover.generation for segment in sources) + 1
@@ -80,20 +80,20 @@ def rewrite(
         try:
             _write(file, new, entries, lane=lane, created_ns=created_ns, packer=Packer(compression),
                 placed=placed)  # fmt: skip
-            new.last = last.last  # what it stands for, though the very last record may be gone
-            noted = note(new)
-            footer = encode_footer(new, noted)
+            new.last = last.last  # cover the sources' full range, even if the last record was dropped
+            footer_note = note(new)
+            footer = encode_footer(new, footer_note)
             file.append(footer)
             file.fdatasync()
             new.size = new.committed = new.planned = file.size()
-            new.note = noted
+            new.note = footer_note
         finally:
             file.close()
         filesystem.rename(temporary, path)
         filesystem.sync_directory(directory)
     except Exception:
         for left in (temporary, path):
-            with contextlib.suppress(OSError):  # whatever stays is removed at the next start
+            with contextlib.suppress(OSError):  # leftover files are deleted at the next start
                 filesystem.unlink(left)
         raise
     new.sealed = True

@@ -1,4 +1,4 @@
-"""Room that stays free for measured values: what is large asks first."""
+"""Free space check before large writes, which keeps disk space in reserve for measured values."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ FREE_BYTES_MIN: Final = 256 << 20
 
 
 def check_room(filesystem: FileSystem, directory: Path, size: int) -> None:
-    """Raises `StorageFull` where `size` bytes more would leave too little, and `OSError`."""
+    """Raise `StorageFull` if writing `size` bytes would leave too little free space. May raise `OSError`."""
     free = filesystem.free_bytes(directory)
     if free - size < FREE_BYTES_MIN:
         needs = f"{size} bytes need room, and {FREE_BYTES_MIN >> 20} MB stay free for measured values"

@@ -21,7 +21,7 @@ from gateway.disk.gateway_user import GatewayUser
 
 DENIED: Final = "the gateway's user may not read it, and root does not follow that user's links or paths"
 LINKS_MAX: Final = 40  # as in Linux
-_PACKAGE: Final = Path(__file__).parent.parent  # has the bundled maps
+_PACKAGE: Final = Path(__file__).parent.parent  # contains the bundled device maps
 STEP: Final = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
@@ -32,15 +32,15 @@ class RootReads:
     """
 
     def __init__(self, state: Path, config: Path | None = None) -> None:
-        """`config`: the configuration's directory or main file. Raises `OSError`."""
+        """`config` is the configuration directory or main file. Raises `OSError`."""
         self.user: Final = GatewayUser.of(state) if state.exists() else GatewayUser(0, 0)
         self.denied: Final[dict[Path, None]] = {}  # in the order of the attempts
         self._homes: Final = [_normal(state), _PACKAGE]
         self._credentials: Path | None = None
         if config is not None:
-            home = _normal(config if config.is_dir() else config.parent)
-            self._homes.append(home)
-            self._credentials = home / CREDENTIALS
+            config_dir = _normal(config if config.is_dir() else config.parent)
+            self._homes.append(config_dir)
+            self._credentials = config_dir / CREDENTIALS
 
     @contextmanager
     def applied(self, *, with_credentials: bool = False) -> Iterator[None]:
@@ -69,13 +69,15 @@ class RootReads:
         except PermissionError:
             if not self.user.is_another:
                 raise
-        whole = _normal(path)
-        home = min((home for home in self._homes if whole.is_relative_to(home)), default=None)
-        is_credential = self._credentials is not None and whole.is_relative_to(self._credentials)
+        absolute = _normal(path)
+        base_dir = min(
+            (base_dir for base_dir in self._homes if absolute.is_relative_to(base_dir)), default=None
+        )
+        is_credential = self._credentials is not None and absolute.is_relative_to(self._credentials)
         descriptor = None
-        if home is not None and (with_credentials or not is_credential):
+        if base_dir is not None and (with_credentials or not is_credential):
             try:
-                descriptor = _open_below(home, list(whole.relative_to(home).parts), flags)
+                descriptor = _open_below(base_dir, list(absolute.relative_to(base_dir).parts), flags)
             except OSError as error:
                 raise OSError(error.errno, error.strerror, str(path)) from error
         if descriptor is None:
@@ -88,9 +90,9 @@ def _normal(path: Path) -> Path:
     return Path(os.path.normpath(path.absolute()))
 
 
-def _open_below(home: Path, names: list[str], flags: int) -> int | None:
-    """Open one name at a time, so that nobody can swap in a link. Return None at an unsafe link."""
-    opened = [os.open(home, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)]
+def _open_below(base_dir: Path, names: list[str], flags: int) -> int | None:
+    """Open one path component at a time to prevent symlink races. Return None at an unsafe link."""
+    opened = [os.open(base_dir, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)]
     folder, links = opened[0], 0
     try:
         while names:
@@ -115,7 +117,7 @@ def _open_below(home: Path, names: list[str], flags: int) -> int | None:
 
 
 def _open_file(folder: int, name: str, flags: int) -> int | None:
-    """Return None for a hard link that another user may have made."""
+    """Open a file in `folder`. Return None if it is a hard link that another user may have created."""
     descriptor = os.open(name, flags | os.O_NOFOLLOW, dir_fd=folder)
     if os.fstat(descriptor).st_nlink > 1 and not is_roots(folder) and not _protects_hard_links():
         os.close(descriptor)

@@ -69,7 +69,10 @@ _OWN: Final = (
 
 
 def declared_secrets(of_drivers: Mapping[str, str]) -> tuple[SecretFile, ...]:
-    """Return the secret files of the gateway, its features and its drivers, which give reasons by pattern."""
+    """Return the secret files of the gateway, its features and its drivers.
+
+    `of_drivers` maps each driver's path patterns to their reasons.
+    """
     return (*_OWN, *_of_features(), *(SecretFile(pattern, reason) for pattern, reason in of_drivers.items()))
 
 
@@ -78,7 +81,7 @@ def _of_features() -> Iterator[SecretFile]:
     for files in usable.values():
         yield from (SecretFile(*entry) for entry in files.secrets.items())
         yield from (SecretFile(*entry, is_needed=False) for entry in files.secret_copies.items())
-    # A missing feature cannot say which of its files are secret.
+    # A missing feature cannot declare which of its files are secret.
     for name in SHIPPED_SECRETS:
         if name not in usable:
             reason = f"may hold secrets of the missing feature {name}"

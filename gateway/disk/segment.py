@@ -1,12 +1,12 @@
-"""One file of a log: header, records, and once sealed a footer that saves reading it.
+"""A log segment file: a header, records and, once sealed, a footer that avoids scanning the file.
 
-A file's name says which segment it is, and where it was rewritten how many it stands for and how often: what
-once stood under a name never changes but by appending.
+The file name identifies the segment. For a rewritten segment it also gives the range it replaces and its
+generation, so the contents under a given name only ever change by appending.
 
 Header (64 bytes, little endian): magic, format version u16, lane u16, index u32, salt u32, position before
-the first record (epoch u32, seq u64), created i64 ns, crc32, zeros. The file's name repeats index and salt,
-so a damaged header costs nothing. Footer: a record of type `FOOTER` whose body is records u64, first and last
-time i64, position before the first record, the owner's note, and the footer's whole length with a magic.
+the first record (epoch u32, seq u64), created i64 ns, crc32, zeros. The file name repeats index and salt, so
+a damaged header loses no data. Footer: a record of type `FOOTER` whose body is records u64, first and last
+time i64, position before the first record, the owner's metadata, and the footer's total length with a magic.
 """
 
 from __future__ import annotations
@@ -38,53 +38,55 @@ _NAME: Final = re.compile(r"(\d{8,})-([0-9a-f]{8})(?:-(\d{8,})\.(\d+))?\.log")
 _SUMMARY: Final = struct.Struct("<QqqIQ")
 _TRAILER: Final = struct.Struct("<I4s")
 _TRAILER_MAGIC: Final = b"EGWE"
-_FOOTER_READ_BYTES: Final = 4096  # one read finds the whole footer unless the owner's note is long
-_PACKED_STEP_BYTES: Final = 1 << 15  # how exactly planned offsets are known in a packed segment
-_WINDOW_BYTES: Final = 1 << 16  # read at a time while looking for the next valid record
+_FOOTER_READ_BYTES: Final = 4096  # one read gets the whole footer unless the owner's metadata is long
+_PACKED_STEP_BYTES: Final = 1 << 15  # granularity of the offset index of a compressed segment
+_WINDOW_BYTES: Final = 1 << 16  # read size when searching for the next valid record
 
 
 class Segment(msgspec.Struct, kw_only=True):
-    """What is known of one segment. The log's owner plans `size`; its writer moves `committed` behind it."""
+    """The metadata of a segment. The log's owner advances `size`, and the writer then advances `committed`."""
 
     path: Path
     index: int
     salt: int
     after: Position  # position before its first record
-    last: Position  # of its last record; `after` while it has none
-    size: int = HEADER_BYTES  # bytes accepted for it
-    committed: int = 0  # bytes durable
-    records: int = 0  # data records: those of a stream
-    first_time_ns: int = 0  # lowest and highest time of its data records, 0 while it has none
+    last: Position  # position of the last record; equals `after` while empty
+    size: int = HEADER_BYTES  # bytes accepted for writing
+    committed: int = 0  # bytes that are durable on disk
+    records: int = 0  # number of data records, i.e. records that belong to a stream
+    first_time_ns: int = 0  # earliest and latest time of its data records; 0 while there are none
     last_time_ns: int = 0
     sealed: bool = False
-    note: bytes = b""  # the owner's, from the footer
+    note: bytes = b""  # the owner's metadata, from the footer
     format: int = msgspec.field(default_factory=lambda: version_to_write("log"))
-    planned: int = HEADER_BYTES  # bytes accepted for it had nothing been packed: places are told by these
-    packed: list[tuple[int, int]] = []  # (planned, physical) offset of some writes, rising
+    planned: int = HEADER_BYTES  # accepted bytes before compression; record offsets refer to this count
+    packed: list[tuple[int, int]] = []  # (uncompressed, file) offsets of some writes, ascending
 
     @property
     def name(self) -> str:
-        """File name."""
+        """The segment's file name."""
         return self.path.name
 
     @property
     def cover(self) -> SegmentRange:
-        """What it stands for."""
+        """The range of segment indexes that this file covers."""
         return parse_cover(self.path.name) or SegmentRange(self.index, self.index, 0)
 
     def physical(self, planned: int) -> int:
-        """Where in the file to begin, to come by what was planned for that offset. From any thread."""
+        """Return the file offset from which to scan for the uncompressed offset `planned`. Thread-safe."""
         packed = self.packed
-        place = bisect_right(packed, planned, key=lambda known: known[0])
-        return packed[place - 1][1] if place else planned
+        index = bisect_right(packed, planned, key=lambda known: known[0])
+        return packed[index - 1][1] if index else planned
 
     def note_packed(self, planned: int, physical: int) -> None:
-        """A write begins there."""
+        """Record the uncompressed and file offsets at which a write starts, unless the previous entry is
+        close.
+        """
         if not self.packed or planned - self.packed[-1][0] >= _PACKED_STEP_BYTES:
             self.packed.append((planned, physical))
 
     def count(self, stream: int, position: Position, time_ns: int) -> None:
-        """Take one more record into account."""
+        """Update the last position, record count and time range for one more record."""
         self.last = position
         if stream:
             self.records += 1
@@ -95,7 +97,7 @@ class Segment(msgspec.Struct, kw_only=True):
 
 
 class SegmentRange(msgspec.Struct, frozen=True):
-    """The segments that a file stands for: `index` to `upto`, rewritten `generation` times."""
+    """The segments that a file covers: `index` to `upto`, rewritten `generation` times."""
 
     index: int
     upto: int
@@ -103,19 +105,19 @@ class SegmentRange(msgspec.Struct, frozen=True):
 
 
 def file_name(index: int, salt: int, cover: SegmentRange | None = None) -> str:
-    """Sorts by age. `cover` for one that was rewritten."""
+    """Return a segment's file name. Names sort by age. Pass `cover` for a rewritten segment."""
     rewritten = f"-{cover.upto:08d}.{cover.generation}" if cover is not None else ""
     return f"{index:08d}-{salt:08x}{rewritten}.log"
 
 
 def parse_name(name: str) -> tuple[int, int] | None:
-    """(index, salt), or None for a file that is no segment."""
+    """Return (index, salt) from a file name, or None if it is not a segment name."""
     match = _NAME.fullmatch(name)
     return (int(match[1]), int(match[2], 16)) if match else None
 
 
 def parse_cover(name: str) -> SegmentRange | None:
-    """What the file stands for, or None for a file that is no segment."""
+    """Return the segment range from a file name, or None if it is not a segment name."""
     match = _NAME.fullmatch(name)
     if match is None:
         return None
@@ -124,16 +126,16 @@ def parse_cover(name: str) -> SegmentRange | None:
 
 
 def encode_header(segment: Segment, *, lane: int, created_ns: int) -> bytes:
-    """The first 64 bytes of its file."""
+    """Encode the 64-byte header of a segment file."""
     epoch, seq = segment.after
     head = _HEADER.pack(_MAGIC, segment.format, lane, segment.index, segment.salt, epoch, seq, created_ns)
     return (head + struct.pack("<I", crc32(head))).ljust(HEADER_BYTES, b"\0")
 
 
 def read_header(data: bytes, path: Path) -> Position | None:
-    """The position before the first record; None where the header is damaged.
+    """Return the position before the first record, or None if the header is damaged.
 
-    Raises `StorageError` where the format is newer than this program.
+    Raises `StorageError` if the format is newer than this program supports.
     """
     size = _HEADER.size
     if len(data) < HEADER_BYTES or data[size : size + 4] != struct.pack("<I", crc32(data[:size])):
@@ -150,12 +152,12 @@ def read_header(data: bytes, path: Path) -> Position | None:
 
 
 def format_of(data: bytes) -> int:
-    """The format that a sound header says."""
+    """Return the format version from a valid header."""
     return int(_HEADER.unpack_from(data)[1])
 
 
 def encode_footer(segment: Segment, note: bytes) -> bytes:
-    """The record that seals it. `note`: what its owner wants to know of it without reading it."""
+    """Encode the footer record that seals a segment. `note` is the owner's metadata about the segment."""
     epoch, seq = segment.after
     summary = _SUMMARY.pack(segment.records, segment.first_time_ns, segment.last_time_ns, epoch, seq)
     length = record.OVERHEAD_BYTES + len(summary) + len(note) + _TRAILER.size
@@ -164,7 +166,7 @@ def encode_footer(segment: Segment, note: bytes) -> bytes:
 
 
 def read_footer(file: File, path: Path, size: int) -> Segment | None:
-    """The sealed segment, by one read at the end of its file; None where no valid footer stands there."""
+    """Load a sealed segment's metadata from the end of its file. Return None if there is no valid footer."""
     name = parse_name(path.name)
     start = max(0, size - _FOOTER_READ_BYTES)
     data = file.pread(size - start, start)
@@ -198,7 +200,7 @@ def read_footer(file: File, path: Path, size: int) -> Segment | None:
 
 
 class Scanner:
-    """Reads a segment's records in order, chunk by chunk, stepping over damage."""
+    """Reads a segment's records in order, in chunks, and skips damaged ranges."""
 
     def __init__(
         self, file: File, *, name: str, salt: int, after: Position, offset: int = HEADER_BYTES
@@ -207,47 +209,52 @@ class Scanner:
         self._name = name
         self._salt = salt
         self._unpacker: Unpacker | None = None
-        self.offset = offset  # of what is read next
+        self.offset = offset  # file offset of the next read
         self.after = after  # position of the last record read
-        self.write_at = offset  # where the last write began that was seen to begin
-        self.damage: list[Damage] = []  # found since the caller took it away
+        self.write_at = offset  # offset of the most recent record that starts a write
+        self.damage: list[Damage] = []  # damage found since the caller last cleared this list
 
     def read(self, limit: int, size: int) -> list[Entry]:
-        """Records from about `size` bytes, none beyond `limit`; empty only at `limit` or behind damage.
+        """Read about `size` bytes of records, up to `limit`.
 
-        `limit` is a record boundary or the end of the file. What is packed in blocks counts unpacked, so
-        that memory is bounded by `size` and one block. Raises `OSError`.
+        The result is empty only at `limit` or after damage.
+
+        `limit` is a record boundary or the end of the file. Blocks count with their uncompressed size, so
+        memory use is bounded by `size` plus one block. Raises `OSError`.
         """
         available = limit - self.offset
         if available <= 0:
             return []
         data = self._file.pread(min(max(size, record.OVERHEAD_BYTES), available), self.offset)
-        found = self._take(record.entries(data, 0, self._salt, self.offset), size)
-        if found is not None:
-            return found
+        records = self._take(record.entries(data, 0, self._salt, self.offset), size)
+        if records is not None:
+            return records
         claimed = record.length_at(data, 0)
         if claimed is not None and len(data) < claimed <= available:
             data = self._file.pread(claimed, self.offset)
         entry = record.entry_at(data, 0, self._salt, self.offset)
-        found = self._take([] if entry is None else [entry], size)
-        if found is None:
+        records = self._take([] if entry is None else [entry], size)
+        if records is None:
             self._resynchronise(limit)
             return []
-        return found
+        return records
 
     def _take(self, entries: Iterable[Entry], size: int) -> list[Entry] | None:
-        """None where there is none; stops behind `size` bytes, unpacked, and before a block that is none."""
-        found: list[Entry] = []
+        """Collect entries, unpacking blocks, and advance the offset. Return None if there are none.
+
+        Stops after `size` uncompressed bytes or before an invalid block.
+        """
+        records: list[Entry] = []
         end, unpacked = 0, 0
         for entry in entries:
             if entry.type == record.BLOCK:
                 inner = self._unpack(entry)
                 if inner is None:
                     break
-                unpacked += sum(record.OVERHEAD_BYTES + len(one.body) for one in inner)
-                found += inner
+                unpacked += sum(record.OVERHEAD_BYTES + len(inner_entry.body) for inner_entry in inner)
+                records += inner
             else:
-                found.append(entry)
+                records.append(entry)
             if entry.flags:
                 self.write_at = entry.offset
             end = entry.end
@@ -255,8 +262,8 @@ class Scanner:
                 break
         if not end:
             return None
-        self.offset, self.after = end, found[-1].position
-        return found
+        self.offset, self.after = end, records[-1].position
+        return records
 
     def _unpack(self, entry: Entry) -> list[Entry] | None:
         if self._unpacker is None:
@@ -273,15 +280,15 @@ class Scanner:
     def _next_valid(self, at: int, limit: int) -> Entry | None:
         while limit - at >= record.OVERHEAD_BYTES:
             data = self._file.pread(min(_WINDOW_BYTES, limit - at), at)
-            if len(data) < record.OVERHEAD_BYTES:  # the file is shorter than it was
+            if len(data) < record.OVERHEAD_BYTES:  # the file has been truncated
                 return None
-            found = data.find(record.MARKER)
-            while found >= 0:
-                entry = self._try(at + found, limit)
+            marker_at = data.find(record.MARKER)
+            while marker_at >= 0:
+                entry = self._try(at + marker_at, limit)
                 if entry is not None:
                     return entry
-                found = data.find(record.MARKER, found + 1)
-            at += len(data) - 1  # the marker may stand across two windows
+                marker_at = data.find(record.MARKER, marker_at + 1)
+            at += len(data) - 1  # the marker may span two windows
         return None
 
     def _try(self, offset: int, limit: int) -> Entry | None:
@@ -289,7 +296,7 @@ class Scanner:
         if length is None or offset + length > limit:
             return None
         entry = record.entry_at(self._file.pread(length, offset), 0, self._salt, offset)
-        # A position that falls belongs to something else that happens to stand here.
+        # A lower position means these bytes only happen to look like a record.
         if entry is None or entry.position < self.after:
             return None
         return None if entry.type == record.BLOCK and self._unpack(entry) is None else entry

@@ -1,4 +1,4 @@
-"""A short piece of data, renewed in place: after a power cut the last one is there, or the one before."""
+"""A small value that is updated in place. After a power cut, the latest or the previous value survives."""
 
 from __future__ import annotations
 
@@ -9,23 +9,23 @@ from zlib import crc32
 
 from gateway.disk.filesystem import File, FileSystem
 
-_HEAD: Final = struct.Struct("<8sQII")  # magic, number, length of the body, checksum of all that
+_HEAD: Final = struct.Struct("<8sQII")  # magic, sequence number, body length, checksum
 _MAGIC: Final = b"EGWSLOT\n"
-SLOT_BYTES: Final = 256 << 10  # each slot begins at a multiple; only what is used takes room on the disk
+SLOT_BYTES: Final = 256 << 10  # slot alignment; the unused part takes no disk space
 BODY_BYTES_MAX: Final = SLOT_BYTES - _HEAD.size
 
 
 class SlotFile:
-    """Two slots: the newest valid one counts. What is not synced goes into the other one, over and over."""
+    """A file with two slots, of which the newest valid one is current. Unsynced writes reuse the same slot."""
 
     def __init__(self, path: Path, *, filesystem: FileSystem) -> None:
         self._path = path
         self._filesystem = filesystem
-        self._number: int | None = None  # of the newest write, once it is known
-        self._slot = 0  # written next; the other one is durable
+        self._number: int | None = None  # sequence number of the latest write; None until the file is read
+        self._slot = 0  # slot for the next write; the other slot is durable
 
     def read(self) -> bytes | None:
-        """What was written last; None where there is nothing valid. Raises `OSError`."""
+        """Return the latest value, or None if neither slot is valid. Raises `OSError`."""
         try:
             file = self._filesystem.open_read(self._path)
         except FileNotFoundError:
@@ -40,9 +40,9 @@ class SlotFile:
         return body if self._number else None
 
     def write(self, body: bytes, *, is_synced: bool = True) -> None:
-        """Where it is synced, durable once it returns; else it outlives us, and not a power cut.
+        """Write a value of at most `BODY_BYTES_MAX` bytes. Raises `OSError`.
 
-        At most `BODY_BYTES_MAX`. Raises `OSError`.
+        With `is_synced` it is durable on return. Otherwise it survives a process exit but not a power cut.
         """
         if self._number is None:
             self.read()

@@ -1,4 +1,4 @@
-"""A small file that is replaced whole, with a checksum: after a crash it is the old one or the new one."""
+"""Small checksummed files that are replaced atomically: a crash leaves either the old or the new contents."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import msgspec
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
 
-UNFINISHED: Final = ".new"  # behind the name of what is being written
+UNFINISHED: Final = ".new"  # suffix of the temporary file
 _CHECK_DIGITS: Final = 8
 T = TypeVar("T")
 
@@ -21,10 +21,10 @@ T = TypeVar("T")
 def replace_file(
     filesystem: FileSystem, path: Path, data: bytes, *, mode: int | None = None, by_way_of: Path | None = None
 ) -> None:
-    """Give a file other contents: after a power cut it has the old ones or these. Blocks. Raises `OSError`.
+    """Replace a file's contents atomically and durably. Blocking. Raises `OSError`.
 
-    `mode`: that of a real file, before anything is in it. `by_way_of`: where they are written first, in the
-    same directory; by default the file's name with `UNFINISHED` behind it.
+    `mode` sets the permissions of a real file before any data is written. `by_way_of` is the temporary file,
+    in the same directory; it defaults to the file's name plus `UNFINISHED`.
     """
     new = by_way_of or path.with_name(path.name + UNFINISHED)
     with contextlib.suppress(FileNotFoundError):
@@ -42,21 +42,22 @@ def replace_file(
 
 
 def give_to_owner(path: Path) -> None:
-    """What root wrote is for the user of its directory, as whom the gateway runs. Raises `OSError`."""
+    """If running as root, give the file to its directory's owner, the gateway's user. Raises `OSError`."""
     if os.geteuid() == 0:
         owner = path.parent.stat()
-        os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)  # that user may have made it
+        # that user may have created a symlink here
+        os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
 class WholeFile:
-    """Every method blocks and raises `StorageError`."""
+    """A checksummed file that is replaced atomically. Every method blocks and may raise `StorageError`."""
 
     def __init__(self, filesystem: FileSystem, path: Path) -> None:
         self._filesystem = filesystem
         self.path: Final = path
 
     def read(self) -> bytes | None:
-        """What was written last; None where nothing ever was. Damage raises: it is not nothing."""
+        """Return the contents, or None if the file does not exist. A corrupt file raises `StorageError`."""
         try:
             file = self._filesystem.open_read(self.path)
         except FileNotFoundError:
@@ -75,7 +76,7 @@ class WholeFile:
         return body
 
     def read_json(self, kind: type[T], *, default: T) -> T:
-        """What was written last, as JSON of this kind; `default` where nothing ever was."""
+        """Decode the contents as JSON of type `kind`. Return `default` if the file does not exist."""
         body = self.read()
         try:
             return default if body is None else msgspec.json.decode(body, type=kind)
@@ -83,7 +84,7 @@ class WholeFile:
             raise StorageError(f"{self.path}: is of another version: {error}") from error
 
     def write(self, body: bytes) -> None:
-        """Durable once it returns."""
+        """Replace the contents atomically and durably."""
         try:
             replace_file(self._filesystem, self.path, _check(body) + b"\n" + body)
         except OSError as error:

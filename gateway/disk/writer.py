@@ -1,4 +1,7 @@
-"""The thread that makes a log durable: takes all that waits, one write, one fdatasync, then says so."""
+"""A log's writer thread.
+
+It commits all queued records with one write and one fdatasync, then notifies the owner.
+"""
 
 from __future__ import annotations
 
@@ -22,76 +25,76 @@ from gateway.disk.segment import Segment, encode_footer
 logger = logging.getLogger(__name__)
 
 Notify: TypeAlias = Callable[[Callable[[], None]], object]
-"""Runs a callable on the owner's thread, soon: `loop.call_soon_threadsafe`."""
+"""Schedules a callable on the owner's thread, like `loop.call_soon_threadsafe`."""
 
 LATENCIES_MAX: Final = 1024  # commit durations kept for the percentiles
 
 
 class State(enum.Enum):
-    """Whether a log takes data to disk."""
+    """The state of a log's writer."""
 
     RUNNING = "running"
-    FULL = "full"  # no room: what waits is written once there is some
-    FAILED = "failed"  # the disk refused; nothing is written any more
+    FULL = "full"  # disk full: queued records are written once space is free
+    FAILED = "failed"  # disk error: nothing more is written
     CLOSED = "closed"
 
 
 class LogSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """How a log trades latency, wear and file sizes."""
+    """Log settings that trade off latency, disk wear and file sizes."""
 
-    commit_interval_ms: int = 20  # at most one commit in this time; the first after a pause goes at once
-    group_bytes: int = 1 << 20  # this much waiting is committed without waiting for the interval
-    segment_bytes: int = 16 << 20  # a segment is sealed once it has this many
-    buffer_bytes_max: int = 8 << 20  # above it the log pushes back
-    full_retry_ms: int = 1000  # how often a full disk is tried again
+    commit_interval_ms: int = 20  # minimum time between commits; the first after an idle period is immediate
+    group_bytes: int = 1 << 20  # commit before the interval ends once this many bytes are queued
+    segment_bytes: int = 16 << 20  # size at which a segment is sealed
+    buffer_bytes_max: int = 8 << 20  # above this the log applies backpressure
+    full_retry_ms: int = 1000  # retry interval while the disk is full
     compression: Compression = Compression.NONE
-    reserve_bytes: int = 0  # room taken ahead in a segment: a sync is quicker then
-    waits_for_flush: bool = False  # the owner says when its turn is over, and the thread may have the machine
-    waits_for_turn: bool = False  # the thread begins once the owner has put in all that came in together
+    reserve_bytes: int = 0  # space preallocated in a segment, which makes syncs faster
+    waits_for_flush: bool = False  # wake the writer thread only when the owner calls `flush`
+    waits_for_turn: bool = False  # wake the writer thread only after the owner's current event loop iteration
 
 
 class PackingGain(msgspec.Struct, frozen=True):
-    """Packing made a write smaller than planned."""
+    """The bytes that compression saved in one write."""
 
     segment: Segment
-    upto: Position  # of the last record written
-    size: int  # bytes
+    upto: Position  # position of the last record written
+    size: int  # bytes saved
 
 
 class Group:
-    """Records that become durable together; the receipt of each of them."""
+    """A group of records that are committed together. It also serves as the commit receipt for each of them."""
 
     __slots__ = ("_callbacks", "_is_committed", "done", "items", "last", "savings", "size")
 
     def __init__(self) -> None:
         self.items: list[bytes | Roll] = []
-        self.size = 0  # bytes
-        self.done = 0  # items durable already, where a full disk interrupted
-        self.last: Position = (0, 0)  # of the last record in it
+        self.size = 0  # total size in bytes
+        self.done = 0  # items already durable, if a full disk interrupted the commit
+        self.last: Position = (0, 0)  # position of the group's last record
         self.savings: list[PackingGain] = []
         self._is_committed = False
         self._callbacks: list[Callable[[], None]] = []
 
     def is_committed(self) -> bool:
-        """Whether it is on disk, as far as the owner's thread was told."""
+        """Return whether the owner's thread has been notified that the group is durable."""
         return self._is_committed
 
     def on_commit(self, callback: Callable[[], None]) -> None:
-        """Call back, on the owner's thread, once it is on disk; at once if it is."""
+        """Call `callback` on the owner's thread once the group is durable, or immediately if it already is."""
         if self._is_committed:
             callback()
         else:
             self._callbacks.append(callback)
 
     def commit(self) -> list[Callable[[], None]]:
-        """It is on disk: what to call now."""
+        """Mark the group as committed and return the callbacks to run."""
         self._is_committed = True
         callbacks, self._callbacks = self._callbacks, []
         return callbacks
 
 
 class Roll(msgspec.Struct, frozen=True):
-    """Seal one segment and begin another."""
+    """A queued instruction to seal one segment and start the next."""
 
     old: Segment | None
     footer: bytes
@@ -101,35 +104,38 @@ class Roll(msgspec.Struct, frozen=True):
 
 
 class Writer:
-    """`put`, `delete`, `flush`, `collect`, `close` belong to the owner's thread, the rest to the writer's."""
+    """Writes queued records to a log's segment files.
+
+    `put`, `delete`, `flush`, `collect` and `close` run on the owner's thread, the rest on the writer thread.
+    """
 
     def __init__(
         self, directory: Path, *, filesystem: FileSystem, settings: LogSettings, notify: Notify
     ) -> None:
         self.state = State.RUNNING
         self.failure: StorageError | None = None
-        self.committed: Position = (0, 0)  # durable, and the owner's thread was told
+        self.committed: Position = (0, 0)  # last durable position reported to the owner's thread
         self.latencies_ns: deque[int] = deque(maxlen=LATENCIES_MAX)
         self.commits = 0
-        self.commits_ns = 0  # that all of them took
+        self.commits_ns = 0  # total duration of all commits
         self.bytes_put = 0
         self.bytes_durable = 0
-        self._asked = 0  # signs of life, of the thread
+        self._asked = 0  # number of liveness checks requested of the thread
         self._answered = 0
-        self._is_pausing = False  # the thread waits for the commit interval, not for the disk
-        self.bytes_written = 0  # as they stand on the disk
-        self.on_saving: Callable[[PackingGain], None] | None = None  # on the owner's thread
+        self._is_pausing = False  # the thread is waiting for the commit interval, not for the disk
+        self.bytes_written = 0  # bytes on disk, after compression
+        self.on_saving: Callable[[PackingGain], None] | None = None  # called on the owner's thread
         self.on_failure: Callable[[StorageError], None] | None = None
         self._directory = directory
         self._filesystem = filesystem
         self._interval_ns = settings.commit_interval_ms * 1_000_000
         self._waits_for_flush = settings.waits_for_flush
         self._waits_for_turn = settings.waits_for_turn
-        self._saved_of: Segment | None = None  # the segment whose packing saved so far …
+        self._saved_of: Segment | None = None  # the segment to which `_saved_bytes` refers
         self._saved_bytes = 0
         self._packer = Packer(settings.compression)
         self._reserve_bytes = settings.reserve_bytes
-        self._reserved = 0  # bytes of the segment's file, with room for what comes
+        self._reserved = 0  # size of the segment file including preallocated space
         self._retry_s = settings.full_retry_ms / 1000
         self._group_bytes = settings.group_bytes
         self._notify = notify
@@ -140,9 +146,9 @@ class Writer:
         self._due: deque[Callable[[], None]] = deque()
         self._deletions: deque[tuple[Path, Callable[[], None] | None]] = deque()
         self._errands: deque[Callable[[], None]] = deque()
-        self._is_unlinked = False  # a name is gone, and may be there again after a power cut
-        # Held while the thread has nothing to do; the owner lets go of it. An `Event` would cost a dozen
-        # calls on either side, for each write.
+        self._is_unlinked = False  # an unlink is not yet synced, so a power cut may undo it
+        # Held while the thread is idle; the owner releases it to wake the thread. An `Event` would cost a
+        # dozen calls on each side for every write.
         self._rest = threading.Lock()
         self._rest.acquire()
         self._urgent = threading.Event()
@@ -151,32 +157,35 @@ class Writer:
         self._segment: Segment | None = None
         self._file: File | None = None
 
-    # The owner's thread.
+    # Methods for the owner's thread.
 
     def adopt(self, segment: Segment) -> None:
-        """Go on appending to a segment that was there. Raises `OSError`."""
+        """Resume appending to an existing segment. Raises `OSError`."""
         self._segment, self._file = segment, self._filesystem.open(segment.path)
 
     def start(self) -> None:
-        """Let a thread of its own do the work. Without it the owner calls `step`."""
+        """Start the writer thread. Without it, the owner must call `step`."""
         self._thread = threading.Thread(target=self._main, name=f"log {self._directory.name}", daemon=True)
         self._thread.start()
 
     def is_group_empty(self) -> bool:
-        """Whether the next `put` begins a write."""
+        """Return whether nothing is queued, so that the next `put` starts a new write."""
         return not self._waiting.items
 
     def put_records(
         self, records: Sequence[bytes], size: int, last: Position, *, starts: bool
     ) -> Group | None:
-        """Queue some, `size` bytes together; None where the first says wrongly whether it starts a write."""
+        """Queue records of `size` bytes in total and return their group.
+
+        Return None if `starts` does not match whether the first record really starts a write.
+        """
         with self._lock:
             if starts is bool(self._waiting.items):
                 return None
             return self._put(records, size, last)
 
     def put(self, item: Roll, size: int, last: Position) -> Group:
-        """Queue a change of segment; no I/O."""
+        """Queue a segment rollover. Does no I/O."""
         with self._lock:
             return self._put((item,), size, last)
 
@@ -196,21 +205,22 @@ class Writer:
         return group
 
     def delete(self, path: Path, before: Callable[[], None] | None = None) -> None:
-        """Unlink a segment, soon. `before()` is called right before that, on the writer's thread.
+        """Schedule a segment for deletion. `before()` is called just before the unlink, on the writer thread.
 
-        It may raise `OSError`, as the unlinking itself.
+        Like the unlink, it may raise `OSError`.
         """
         self._deletions.append((path, before))
         self._wake()
 
     def run_soon(self, errand: Callable[[], None]) -> None:
-        """File work of the owner, on the writer's thread. It must not raise."""
+        """Schedule a file operation on the writer thread. It must not raise."""
         self._errands.append(errand)
         self._wake()
 
     def flush(self) -> None:
-        """Do not wait for the interval."""
-        if self._interval_ns or self._is_closing or self.state is not State.RUNNING:  # else nobody does
+        """Commit queued records without waiting for the commit interval."""
+        # otherwise the thread never waits on this event
+        if self._interval_ns or self._is_closing or self.state is not State.RUNNING:
             self._urgent.set()
         self._wake()
 
@@ -219,9 +229,11 @@ class Writer:
             self._rest.release()
 
     def ask(self) -> None:
-        """Ask the thread for a sign of life: it answers once it has done what waits, or tried to.
+        """Request a liveness check.
 
-        A thread that only waits for the commit interval is alive, and counts as having answered.
+        The thread responds after it has processed, or tried to process, its queue.
+
+        A thread that is only waiting for the commit interval counts as having responded.
         """
         self._asked += 1
         if self._is_pausing:
@@ -230,11 +242,14 @@ class Writer:
 
     @property
     def is_silent(self) -> bool:
-        """Whether the thread owes an answer. One that failed for good owes none: that is said elsewhere."""
+        """Whether a liveness check is unanswered.
+
+        False after a permanent failure, which is reported separately.
+        """
         return self._answered < self._asked and self.failure is None
 
     def collect(self) -> None:
-        """Take over what became durable: receipts first, then their callbacks."""
+        """Mark the groups that became durable as committed, then run their callbacks."""
         while self._finished:
             group = self._finished.popleft()
             self.committed = max(self.committed, group.last)
@@ -251,7 +266,7 @@ class Writer:
                 self._notify(self.collect)
 
     def close(self) -> None:
-        """Make durable what waits and stop. Raises `StorageFull` or `StorageError` where that failed."""
+        """Commit queued records and stop. Raises `StorageFull` or `StorageError` if that fails."""
         if self.state is State.CLOSED:
             return
         self._is_closing = True
@@ -272,20 +287,22 @@ class Writer:
             waiting = self.bytes_put - self.bytes_durable
             raise StorageFull(f"{self._directory}: no room for the last {waiting} bytes: free some space")
 
-    # The writer's thread.
+    # Methods for the writer thread.
 
     def step(self) -> bool:
-        """Delete and commit what waits now. False where the disk is full or failed: see `state`.
+        """Run pending deletions and commit queued records.
 
-        What comes in meanwhile is the next group's: taken along, it would be a commit for a few records.
+        Return False if the disk is full or failed; see `state`.
+
+        Records that arrive meanwhile are left for the next step, to avoid commits of only a few records.
         """
-        if self.failure is not None:  # after a failed sync nothing on disk can be trusted to be what we wrote
+        if self.failure is not None:  # after a failed sync, the data on disk cannot be trusted
             return False
         try:
             while self._errands:
                 self._errands.popleft()()
             self._delete()
-            if self._current is not None:  # the disk was full
+            if self._current is not None:  # retry the group that a full disk interrupted
                 self._commit_whole(self._current)
             group = self._take()
             if group is not None:
@@ -329,9 +346,9 @@ class Writer:
             self._urgent.clear()
             is_last = self._is_closing
             last_ns = time.monotonic_ns()
-            asked = self._asked
+            check_number = self._asked
             is_done = self.step()
-            self._answered = asked
+            self._answered = check_number
             if is_last:
                 return
             if not is_done:
@@ -347,7 +364,7 @@ class Writer:
 
     def _delete(self) -> None:
         while self._deletions:
-            if self._is_unlinked:  # durably, one after the other: a gap would look like a loss
+            if self._is_unlinked:  # sync each deletion in order: a gap would look like data loss
                 self._filesystem.sync_directory(self._directory)
                 self._is_unlinked = False
             path, before = self._deletions[0]
@@ -397,8 +414,8 @@ class Writer:
             return
         packed = self._packer.pack(parts, segment.salt)
         at = segment.committed + len(header)
-        pieces = [data for data, _ in packed]
-        self._write(b"".join([header, *pieces] if header else pieces))  # a single piece is not copied
+        chunks = [data for data, _ in packed]
+        self._write(b"".join([header, *chunks] if header else chunks))  # a single chunk is not copied
         saved = 0
         for data, size in packed:
             if saved or segment.packed or size != len(data):
@@ -410,7 +427,7 @@ class Writer:
             group.savings.append(PackingGain(segment, position_of(parts[-1]), saved))
 
     def _planned(self, segment: Segment) -> int:
-        """How much later its offsets were planned to be than they are."""
+        """Return the bytes saved by compression so far: the difference between planned and file offsets."""
         if self._saved_of is not segment:
             self._saved_of, self._saved_bytes = segment, 0
         return self._saved_bytes
@@ -420,10 +437,10 @@ class Writer:
         if old is not None and not old.sealed:
             footer = roll.footer
             if roll.settled is not None:
-                note = roll.settled(old)
-                footer = encode_footer(old, note)
-                old.note = note
-            self._give_back()  # the footer stands at the very end
+                footer_note = roll.settled(old)
+                footer = encode_footer(old, footer_note)
+                old.note = footer_note
+            self._give_back()  # the footer must be at the very end of the file
             self._write(footer, reserve_bytes=0)
             old.sealed = True
             if len(footer) != len(roll.footer):
@@ -447,7 +464,7 @@ class Writer:
                 if file.reserve(end + ahead):
                     self._reserved = end + ahead
                 else:
-                    self._reserve_bytes = 0  # not on this disk
+                    self._reserve_bytes = 0  # this file system cannot preallocate
             has_room = end <= self._reserved
             if not has_room:
                 file.append(data)
@@ -477,7 +494,7 @@ class Writer:
         self._reserved = 0
 
     def _give_back(self) -> None:
-        """What was reserved and is not needed."""
+        """Truncate the unused preallocated space from the segment file."""
         if self._reserved and self._file is not None and self._segment is not None:
             self._file.truncate(self._segment.committed)
         self._reserved = 0

@@ -1,4 +1,4 @@
-"""Which version of a format may be written. A release on trial writes what the last good one reads."""
+"""Selects the format version to write. A release on probation writes what the last good release can read."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from gateway.core.formats import FORMATS
 
 
 def version_to_write(name: str) -> int:
-    """The newest of this release, unless the launcher has named an older one: `log=2,members=1`.
+    """Return the newest version of a format, unless the launcher set a lower limit such as `log=2,members=1`.
 
-    The limit holds for the life of the process: a release that is kept uses its own from its next start on.
+    The limit lasts for the life of the process: a confirmed release uses its newest formats after its next
+    start.
     """
     newest = FORMATS[name].newest
     limits = dict(

@@ -1,4 +1,4 @@
-"""What the drivers' `gateway probe` commands share.
+"""Shared code for the drivers' `gateway probe` commands.
 
 Start with `links`.
 """

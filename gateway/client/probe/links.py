@@ -1,4 +1,4 @@
-"""The link that a probe works on: one of a configuration, or one made of options."""
+"""Builds the link for a probe, from a configuration or from command-line options."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ from gateway.pipeline.plan.kinds import kinds
 M = TypeVar("M", bound=Link)
 Tls: TypeAlias = ssl.SSLContext | None
 OpenTls: TypeAlias = Callable[[LinkSpec, M], tuple[Tls, Iterable[Problem]]]
-"""What a link's certificates come to, and what is wrong with them."""
+"""A function that returns a link's TLS context and any problems with its certificates."""
 
 _CALLED: Final = {"key_file": "key", "serial": "line"}
-"""Keys of a link whose options have another name."""
+"""Link keys whose command-line option has a different name."""
 
 
 def link_of_config(
     directory: str, name: str, model: type[M], open_tls: OpenTls[M], *, what: str
 ) -> tuple[M, Tls]:
-    """A link where the gateway asks, of the configuration in a directory. Raises `ConfigError`.
+    """Load a client link from the configuration in `directory`. Raises `ConfigError`.
 
-    `what`: what people call it.
+    `what` is the term for this kind of link in error messages.
     """
     site = load(Path(directory), kinds())
     links = {key: spec for key, spec in site.links.items() if isinstance(spec.model, model)}
@@ -41,22 +41,22 @@ def link_of_config(
     if spec is None or not isinstance(spec.model, model):
         raise ConfigError(f"{directory}: found no {what} {name!r}, expected {choice(name, links)}")
     context, problems = open_tls(spec, spec.model)
-    if found := list(problems):
-        raise ConfigError("\n".join(site.located(found)))
+    if problem_list := list(problems):
+        raise ConfigError("\n".join(site.located(problem_list)))
     return spec.model, context
 
 
 def link_of_options(
     driver: str, options: Mapping[str, Any], model: type[M], open_tls: OpenTls[M]
 ) -> tuple[M, Tls]:
-    """A link of what would stand in YAML; None is not there. Raises `click.UsageError`."""
-    given = {
+    """Build a link from options that mirror its YAML keys, ignoring None. Raises `click.UsageError`."""
+    settings = {
         key: str(value) if isinstance(value, Path) else value
         for key, value in options.items()
         if value is not None
     }
     try:
-        link = model.model_validate({"driver": driver, **given})
+        link = model.model_validate({"driver": driver, **settings})
     except ValidationError as error:
         detail = error.errors(include_url=False)[0]
         raise click.UsageError(f"{_option(detail['loc'])}{detail['msg']}") from None
@@ -79,9 +79,9 @@ def _option(path: tuple[str | int, ...]) -> str:
 
 
 def is_meant(request: str, *, is_sure: bool, effect: str = "this changes something") -> bool:
-    """Whether to send what changes a device: asks who sits there.
+    """Prompt the user to confirm a request that changes a device, unless `is_sure`.
 
-    Raises `click.UsageError` where nobody does.
+    Raises `click.UsageError` if standard input is not a terminal.
     """
     if is_sure:
         return True
@@ -91,7 +91,7 @@ def is_meant(request: str, *, is_sure: bool, effect: str = "this changes somethi
 
 
 def shown(value: Value) -> str:
-    """A value in a line of an answer."""
+    """Format a value for the probe's output."""
     if value is None:
         return "-"
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -1,4 +1,4 @@
-"""What the drivers' `gateway simulate` commands share.
+"""Shared code for the drivers' `gateway simulate` commands.
 
 Start with `command`.
 """

@@ -1,4 +1,4 @@
-"""`gateway simulate KIND` for protocols whose stations report by themselves."""
+"""`gateway simulate KIND` for protocols whose stations send unsolicited reports."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 def station_command(
     kind: str, name: str, *, port: int, simulator: Callable[[], Simulator], example: str = "bay-1/voltage"
 ) -> click.Command:
-    """The command of a driver. `name`: what its protocol calls a station. `port`: where those usually listen.
-    `example`: a tag that its users may have.
+    """Build a driver's simulate command.
 
-    `simulator` imports what makes them, when they are wanted.
+    `name` is the protocol's term for a station, `port` its default port, and `example` a tag for the help
+    text. `simulator` lazily imports and returns the simulator.
     """
 
     @click.command(kind, short_help="Simulate the stations of a configuration.")

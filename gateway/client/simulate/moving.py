@@ -1,6 +1,6 @@
-"""Values that nobody measured, behind one of the gateway's own servers: an outstation without a device.
+"""Simulates an outstation by feeding generated values to one of the gateway's own servers.
 
-What is commanded stays. Events happen while a control centre is there; nothing is kept for one that is not.
+Commanded values persist. Events are delivered only while a control centre is connected and are not stored.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from gateway.pipeline.flow.point_in_time import Look
 from gateway.pipeline.flow.report import Reporter, ReportPolicy
 from gateway.pipeline.flow.stored_backlog import StoredRecord
 
-_END: Final[Position] = (1 << 32, 0)  # behind every position: there is nothing to read
+_END: Final[Position] = (1 << 32, 0)  # after every real position, so there is nothing to read
 
 
 class Server(Protocol):
-    """What is needed of a driver's server."""
+    """The interface that the simulator needs from a driver's server."""
 
     @property
     def name(self) -> str: ...
@@ -49,12 +49,16 @@ class Server(Protocol):
 
 
 class MovingValues:
-    """The values of some layouts, and how each moves. A `CommandService` for the server in front of them."""
+    """The simulated values of some layouts.
+
+    Also acts as the `CommandService` of the server that exposes them.
+    """
 
     def __init__(self, layouts: Mapping[Layout, Sequence[Motion]], *, clock: Clock, every_ns: int) -> None:
-        """`every_ns`: how often values move."""
+        """`every_ns` is the interval between value updates."""
         self.moves = 0
-        self.on_move: Callable[[Batch], None] = lambda _batch: None  # is told all values of a layout
+        # called with all values of a layout on each update
+        self.on_move: Callable[[Batch], None] = lambda _batch: None
         self._types: Final = {point.name: point.type for layout in layouts for point in layout.points}
         self.names: Final = tuple(self._types)
         self._layouts: Final = dict(layouts)
@@ -68,7 +72,7 @@ class MovingValues:
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self, server: Server, ready: Callable[[], None]) -> None:
-        """Until cancelled; `ready` is called once clients can come."""
+        """Run the server and update the values until cancelled. `ready` is called once clients can connect."""
         server.bind(self._image.snapshot)
         for feed in server.feeds.values():
             self._outboxes.append(_outbox(feed.wake))
@@ -76,7 +80,7 @@ class MovingValues:
         self.move()
         async with asyncio.TaskGroup() as self._group:
             self._group.create_task(server.run())
-            while not server.is_up:  # noqa: ASYNC110 - the listener tells nobody
+            while not server.is_up:  # noqa: ASYNC110 - the listener has no event to wait for
                 await asyncio.sleep(0.01)
             ready()
             while True:
@@ -84,7 +88,7 @@ class MovingValues:
                 self.move()
 
     def move(self) -> None:
-        """Every value to where it is now; what changed is an event."""
+        """Update every value to the current time, and emit the changes as events."""
         self.moves += 1
         now_ns = self._clock.monotonic_ns()
         second = (now_ns - self._began_ns) / 1e9
@@ -106,33 +110,33 @@ class MovingValues:
                 for outbox in self._outboxes:
                     outbox.offer(changed, "")
 
-    # By hand, and by a control centre
+    # Manual overrides and commands from a control centre
 
     def has(self, name: str) -> bool:
-        """Whether there is such a `device/tag`."""
+        """Return whether the point `device/tag` exists."""
         return name in self._types
 
     def type_of(self, name: str) -> ValueType:
-        """Of the values of a `device/tag`."""
+        """Return the value type of the point `device/tag`."""
         return self._types[name]
 
     def hold(self, name: str, value: Value) -> None:
-        """Have `device/tag` show a value from now on."""
+        """Fix the point `device/tag` at a value until it is released."""
         self._held[name] = value
         self.move()
 
     def release(self, name: str) -> None:
-        """Let it move again."""
+        """Resume the simulation of a fixed point."""
         self._held.pop(name, None)
         self.move()
 
     def launch(self, _name: str, work: Any) -> None:
-        """Something that the server began."""
-        assert self._group is not None  # clients come only while it runs
+        """Run a coroutine of the server as a background task."""
+        assert self._group is not None  # clients can connect only while `run` is active
         self._group.create_task(work)
 
-    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - as `CommandService`
-        """As `CommandService`."""
+    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - required by `CommandService`
+        """Return "", because simulated devices are never offline."""
         return ""
 
     async def command(
@@ -141,49 +145,50 @@ class MovingValues:
         tag: str,
         value: Value,
         *,
-        issuer: str,  # noqa: ARG002 - anybody may
+        issuer: str,  # noqa: ARG002 - the simulator does no authorisation
         selection: str = "",
-        role: Role | None = None,  # noqa: ARG002 - as above
+        role: Role | None = None,  # noqa: ARG002 - the simulator does no authorisation
     ) -> CommandResult:
-        """What is written stays."""
+        """Fix the point at the commanded value."""
         self.hold(f"{device}/{tag}", value)
         return CommandResult(id=selection, outcome=Outcome.SENT, value=value)
 
-    async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:  # noqa: ARG002 - as above
-        """Everything can be selected."""
+    # the simulator does no authorisation
+    async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:  # noqa: ARG002
+        """Accept every selection."""
         return CommandResult(id=f"{device}/{tag}", outcome=Outcome.ACCEPTED)
 
     async def cancel(self, selection: str) -> None:
-        """Nothing is kept for it."""
+        """Do nothing, because selections are not stored."""
 
 
 class _Nowhere:
-    """A cursor that keeps no place, a journal with nothing in it, and the thread that would read it."""
+    """A null object that acts as a cursor, an empty journal and the background reader thread."""
 
     position: Position = _END
     is_at_end = True
 
     def acknowledge(self, after: Position, upto: Position) -> None:
-        """It has arrived."""
+        """Ignore the acknowledgement."""
 
-    def read(self, max_bytes: int) -> Sequence[StoredRecord]:  # noqa: ARG002 - there is nothing
+    def read(self, max_bytes: int) -> Sequence[StoredRecord]:  # noqa: ARG002 - the journal is empty
         return ()
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing, because nothing is open."""
 
     def submit(
         self,
         work: Callable[[], Any],
         *,
         done: Callable[[Any], None],
-        failed: Callable[[BaseException], None],  # noqa: ARG002 - it cannot
+        failed: Callable[[BaseException], None],  # noqa: ARG002 - the work cannot fail
     ) -> None:
         asyncio.get_running_loop().call_soon(done, work())
 
 
 def _outbox(wake: Callable[[], None]) -> Outbox:
-    """Events in memory: what happens while nobody is there is not kept."""
+    """Return an in-memory outbox. Events are not stored while no client is connected."""
     nowhere = _Nowhere()
     return Outbox(
         cursor=nowhere,

@@ -1,4 +1,4 @@
-"""Where a gateway on this machine looks for the devices of its configuration."""
+"""Determines whether a simulator on this machine can listen on a link's configured address."""
 
 from __future__ import annotations
 
@@ -12,6 +12,6 @@ _LOOPBACK: Final = frozenset({"127.0.0.1", "localhost", "::1"})
 
 
 def near(host: HostPort | None) -> HostPort | None:
-    """The address of a link where it is on this machine, and everybody may listen there."""
+    """Return `host` if it is a loopback address with an unprivileged port, otherwise None."""
     is_near = host is not None and host.host in _LOOPBACK and host.port >= _PORT_OF_ALL
     return host if is_near else None

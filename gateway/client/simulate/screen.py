@@ -1,4 +1,4 @@
-"""How a running simulator shows itself and hears: a live table with a prompt, or plain lines without one."""
+"""A simulator's terminal interface: a live table with a prompt, or plain lines if there is no terminal."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ _ENTER, _BACK, _ERASE_LINE = "\r\n", "\x7f\b", "\x15"
 
 
 class Prompt:
-    """A line that is being typed, for a terminal that does not edit lines itself."""
+    """A minimal line editor for a terminal in cbreak mode."""
 
-    def __init__(self, take: Callable[[str], None]) -> None:
+    def __init__(self, on_line: Callable[[str], None]) -> None:
         self.typed = ""
-        self._take: Final = take
+        self._take: Final = on_line
 
     def feed(self, text: str) -> None:
-        """Characters as they come."""
+        """Process typed characters, and pass each completed line to the callback."""
         for character in text:
             if character in _ENTER:
                 line, self.typed = self.typed, ""
@@ -45,7 +45,7 @@ class Prompt:
 
 @contextlib.contextmanager
 def typing(prompt: Prompt) -> Iterator[None]:
-    """The terminal hands over every character, and shows none itself."""
+    """Put the terminal in cbreak mode, without echo, and feed typed characters to `prompt`."""
     fd, loop = sys.stdin.fileno(), asyncio.get_running_loop()
     before = termios.tcgetattr(fd)
     tty.setcbreak(fd)
@@ -58,28 +58,29 @@ def typing(prompt: Prompt) -> Iterator[None]:
 
 
 async def show(
-    draw: Callable[[str | None], object], take: Callable[[str], None], *, console: Console
+    draw: Callable[[str | None], object], on_line: Callable[[str], None], *, console: Console
 ) -> None:
-    """Draw until cancelled, and take lines: typed ones on a terminal, piped ones elsewhere."""
+    """Redraw until cancelled, and pass each typed or piped input line to the callback."""
     if not console.is_terminal or console.is_dumb_terminal:
-        on_lines(take)
+        on_lines(on_line)
         await asyncio.get_running_loop().create_future()
         return
-    prompt = Prompt(take)
+    prompt = Prompt(on_line)
     has_input = sys.stdin.isatty()
     if not has_input:
-        on_lines(take)
+        on_lines(on_line)
     with contextlib.ExitStack() as stack:
         live = stack.enter_context(Live(console=console, auto_refresh=False, vertical_overflow="crop"))
         if has_input:
             stack.enter_context(typing(prompt))
         while True:
-            live.update(draw(prompt.typed if has_input else None), refresh=True)  # type: ignore[arg-type]  # what `draw` gives can be drawn
+            # `draw` returns a renderable
+            live.update(draw(prompt.typed if has_input else None), refresh=True)  # type: ignore[arg-type]
             await asyncio.sleep(DRAW_S)
 
 
 def say(text: str) -> None:
-    """One plain line at once, whoever reads it."""
+    """Print a line and flush it immediately."""
     echo(text)
     with contextlib.suppress(OSError, ValueError):
         sys.stdout.flush()

@@ -1,4 +1,4 @@
-"""A whole site without devices: what a driver needs to simulate its part, and whom it tells about that."""
+"""The context that a driver needs to simulate its part of a site, and the observer that it reports to."""
 
 from __future__ import annotations
 
@@ -17,24 +17,27 @@ Model = TypeVar("Model")
 
 
 class Witness(Protocol):
-    """Is told what the simulators do, to compare it with what the gateway delivers. Call it in the loop."""
+    """Records what the simulators do, for comparison with what the gateway delivers.
+
+    Call it in the event loop.
+    """
 
     def shows(self, name: str, value: Value, *, resolution: float = 0.0, event_ns: int | None = None) -> None:
-        """`device/tag` has this value from now on.
+        """Record that `device/tag` has this value from now on.
 
-        `resolution`: the step between two values that the protocol can carry. `event_ns`: the time with
-        which the device reports this change by itself, so that it must arrive.
+        `resolution` is the smallest step that the protocol can carry. `event_ns` is the timestamp of the
+        device's unsolicited report of this change; if it is given, the change must be delivered.
         """
 
     def sent(self, source: str, item: str, content: str) -> None:
-        """A document with this item, such as one result or one image, is on its way to a source."""
+        """Record that a document with this item, such as a result or an image, was sent to a source."""
 
     def arrived(self, destination: str, item: str, content: str | None) -> None:
-        """A destination got the item. `content` is None where it only gets a reference to it."""
+        """Record that a destination received the item. `content` is None if it received only a reference."""
 
 
 class SimulatedSite(msgspec.Struct, frozen=True, kw_only=True):
-    """`directory`: for the simulators' files. `step_ns`: how often values change."""
+    """The context of a site simulation. `directory` holds its files; `step_ns` is the value update interval."""
 
     site: Site
     clock: Clock
@@ -45,25 +48,25 @@ class SimulatedSite(msgspec.Struct, frozen=True, kw_only=True):
     image_every_ns: int
 
     def second(self) -> float:
-        """The time for motions, in whole steps. A simulator that starts again goes on from there."""
+        """Return the simulation time in seconds, in whole steps. It continues across simulator restarts."""
         return self.clock.monotonic_ns() // self.step_ns * self.step_ns / 1e9
 
     def links(self, model: type[Model]) -> list[tuple[LinkSpec, Model]]:
-        """The links whose keys are of this class."""
-        return [(one, one.model) for one in self.site.links.values() if isinstance(one.model, model)]
+        """Return the links whose model is an instance of `model`."""
+        return [(spec, spec.model) for spec in self.site.links.values() if isinstance(spec.model, model)]
 
     def sources(self, model: type[Model]) -> dict[str, Model]:
-        """The same for sources of documents, by name."""
+        """Return the document sources whose model is an instance of `model`, by name."""
         documents = self.site.section(DocumentsSpec)
         ends = {} if documents is None else documents.sources
-        return {name: one.model for name, one in ends.items() if isinstance(one.model, model)}
+        return {name: spec.model for name, spec in ends.items() if isinstance(spec.model, model)}
 
     def destinations(self, model: type[Model]) -> dict[str, Model]:
-        """The same for their destinations."""
+        """Return the document destinations whose model is an instance of `model`, by name."""
         documents = self.site.section(DocumentsSpec)
         ends = {} if documents is None else documents.destinations
-        return {name: one.model for name, one in ends.items() if isinstance(one.model, model)}
+        return {name: spec.model for name, spec in ends.items() if isinstance(spec.model, model)}
 
 
 SiteSimulator: TypeAlias = Callable[[SimulatedSite], Coroutine[Any, Any, None]]
-"""Stands in for every peer that the site has of one driver, at its configured address, until cancelled."""
+"""Simulates all of a site's peers for one driver, at their configured addresses, until cancelled."""

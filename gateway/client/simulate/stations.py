@@ -1,4 +1,4 @@
-"""Stations that report by themselves: those of a site's own configuration, without a device."""
+"""Simulates the stations of a site's configuration, for protocols with unsolicited reports."""
 
 from __future__ import annotations
 
@@ -33,17 +33,17 @@ HELP: Final = "set DEVICE/TAG VALUE · release DEVICE/TAG · quit"
 
 
 class Simulator(Protocol):
-    """What a driver adds: an object, or a module with this function."""
+    """The driver's part of a simulator: an object or module with a `make` function."""
 
     def make(
         self, site: Site, spec: LinkSpec, *, listen: HostPort, seed: int, every_ns: int, clock: Clock
     ) -> tuple[Server, MovingValues, str]:
-        """The stations of one link, what is behind them, and which they are."""
+        """Return the server for one link's stations, their simulated values, and their names for display."""
         ...
 
 
 class Stations(msgspec.Struct, frozen=True):
-    """The server of one link, and what is behind it. `names`: which stations, for people."""
+    """The server of one link and its simulated values. `names` lists the stations for display."""
 
     server: Server
     values: MovingValues
@@ -62,10 +62,10 @@ def run_stations(
     every_ns: int,
     for_ns: int | None,
 ) -> int:
-    """Serve until told to stop; returns the exit code. Raises `ConfigError`."""
+    """Run the simulated stations until stopped and return the exit code. Raises `ConfigError`."""
     clock = SystemClock()
     site = load(source, kinds())
-    found = [
+    served = [
         Stations(
             *simulator.make(
                 site,
@@ -78,8 +78,8 @@ def run_stations(
         )
         for number, spec in enumerate(_links(site, kind, link))
     ]
-    set_up_logs(level="WARNING")  # a port that is taken, with its reason
-    return run_loop(_serve(found, for_s=None if for_ns is None else for_ns / 1e9))
+    set_up_logs(level="WARNING")  # logs why a port cannot be bound
+    return run_loop(_serve(served, for_s=None if for_ns is None else for_ns / 1e9))
 
 
 async def serve_stations(
@@ -89,13 +89,14 @@ async def serve_stations(
     *,
     has_events: bool,
 ) -> None:
-    """The stations of a simulated site, until cancelled. `make`: as that of a `Simulator`.
+    """Serve the stations of a simulated site until cancelled. `make` is a `Simulator.make` function.
 
-    `has_events`: whether they report every change, with its time.
+    `has_events` indicates whether the stations report every change with a timestamp.
     """
 
-    def tell(batch: Batch) -> None:
-        batch.source_time_ns = batch.received_ns  # a report can wait, so the station dates its values
+    def report_to_witness(batch: Batch) -> None:
+        # reports can be delayed, so the station timestamps its values
+        batch.source_time_ns = batch.received_ns
         for point, value in zip(batch.layout.points, batch.values, strict=True):
             plant.witness.shows(point.name, value, event_ns=batch.received_ns if has_events else None)
 
@@ -104,12 +105,12 @@ async def serve_stations(
             server, values, _ = make(
                 plant.site, link, listen=address_of(link), seed=0, every_ns=plant.step_ns, clock=plant.clock
             )
-            values.on_move = tell
+            values.on_move = report_to_witness
             group.create_task(values.run(server, lambda: None))
 
 
 def address_of(link: LinkSpec) -> HostPort:
-    """Where the link looks for its devices. Raises `ConfigError` unless that is on this machine."""
+    """Return the link's configured address. Raises `ConfigError` unless it is an unprivileged local port."""
     address = near(getattr(link.model, "host", None))
     if address is None:
         raise ConfigError(
@@ -119,7 +120,7 @@ def address_of(link: LinkSpec) -> HostPort:
 
 
 def _links(site: Site, kind: str, only: str | None) -> list[LinkSpec]:
-    """The links to stations. Raises `ConfigError` where there is none."""
+    """Return the driver's client links that have devices. Raises `ConfigError` if there are none."""
     links = {name: spec for name, spec in site.links.items() if spec.driver == kind and not spec.is_server}
     if only is not None and only not in links:
         raise ConfigError(f"--link: found {only!r}, expected {choice(only, links)}")
@@ -132,7 +133,7 @@ def _links(site: Site, kind: str, only: str | None) -> list[LinkSpec]:
 
 
 def _place(spec: LinkSpec, port: int, number: int) -> HostPort:
-    """Where the link looks for them on this machine, else from the protocol's own port on."""
+    """Return the link's configured address if it is local, otherwise the default port plus `number`."""
     host = getattr(spec.model, "host", None)
     return near(host) or _behind(HostPort("127.0.0.1", port), number)
 
@@ -142,28 +143,30 @@ def _behind(first: HostPort, number: int) -> HostPort:
 
 
 async def _serve(served: Sequence[Stations], *, for_s: float | None) -> int:
-    """All of them, until SIGINT, SIGTERM, `quit` or for so long."""
+    """Serve all stations until SIGINT, SIGTERM or `quit`, or until `for_s` seconds have passed."""
     stop = asyncio.Event()
     on_stop_signal(stop.set)
     on_lines(lambda line: _execute(line, served, stop))
     async with asyncio.TaskGroup() as group:
         tasks = [
-            group.create_task(one.values.run(one.server, lambda one=one: _ready(one)))  # type: ignore[misc]  # bound now
-            for one in served
+            group.create_task(
+                stations.values.run(stations.server, lambda stations=stations: _ready(stations))
+            )  # type: ignore[misc]  # the default argument binds the loop variable
+            for stations in served
         ]
         await wait_at_most(for_s, stop)
         for task in tasks:
             task.cancel()
-    say(f"{sum(one.server.requests for one in served)} requests")
+    say(f"{sum(stations.server.requests for stations in served)} requests")
     return 0
 
 
-def _ready(one: Stations) -> None:
-    say(f"listening on {one.server.address} for link {one.server.name}, stations {one.names}")
+def _ready(stations: Stations) -> None:
+    say(f"listening on {stations.server.address} for link {stations.server.name}, stations {stations.names}")
 
 
 def _execute(line: str, served: Sequence[Stations], stop: asyncio.Event) -> None:
-    """`set pump-07/speed 12.5`, `release pump-07/speed`, `quit`."""
+    """Execute an input line: `set pump-07/speed 12.5`, `release pump-07/speed` or `quit`."""
     verb, _, rest = line.strip().partition(" ")
     name, _, text = rest.strip().partition(" ")
     if verb == "quit":
@@ -172,14 +175,14 @@ def _execute(line: str, served: Sequence[Stations], stop: asyncio.Event) -> None
     if verb not in {"set", "release"}:
         say(f"found {verb!r}, expected {HELP}")
         return
-    found = next((one.values for one in served if one.values.has(name)), None)
-    if found is None:
-        names = [tag for one in served for tag in one.values.names]
+    values = next((stations.values for stations in served if stations.values.has(name)), None)
+    if values is None:
+        names = [tag for stations in served for tag in stations.values.names]
         say(f"found no {name!r}, expected {choice(name, names)}")
         return
     try:
-        found.release(name) if verb == "release" else found.hold(
-            name, read_value_for(found.type_of(name), text.strip())
+        values.release(name) if verb == "release" else values.hold(
+            name, read_value_for(values.type_of(name), text.strip())
         )
     except ValueError as error:
         say(str(error))

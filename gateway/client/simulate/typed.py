@@ -1,4 +1,4 @@
-"""Values as people type them to a simulator."""
+"""Parses values that a user types into a simulator."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from gateway.core.point import Value, ValueType
 
 
 def read_value(text: str) -> Value:
-    """JSON where it is: 12, 1.5, true; else text."""
+    """Parse `text` as a JSON scalar such as 12, 1.5 or true. Invalid JSON is returned as a string."""
     try:
         value = json.loads(text)
     except ValueError:
@@ -19,7 +19,7 @@ def read_value(text: str) -> Value:
 
 
 def read_value_for(kind: ValueType, text: str) -> Value:
-    """The same for a point of this type. Raises ValueError for a text where there are numbers."""
+    """Parse `text` for a point of type `kind`. Raises ValueError if a numeric point is given a string."""
     if kind is ValueType.STRING:
         return text
     if kind is ValueType.BYTES:

@@ -1,4 +1,4 @@
-"""Who came in, who tried to, and what became of users, tokens and sessions: audit files of their own."""
+"""The access audit: logins, failed attempts, and changes to users, tokens and sessions."""
 
 from __future__ import annotations
 
@@ -11,24 +11,27 @@ import msgspec
 from gateway.disk.audit.series import Series
 from gateway.disk.filesystem import FileSystem
 
-GATEWAY: Final = "access"  # what the running gateway writes
-TERMINAL: Final = "access-terminal"  # what `gateway user` writes, beside a gateway that runs
+GATEWAY: Final = "access"  # file stem used by the running gateway
+TERMINAL: Final = "access-terminal"  # file stem used by `gateway user`, which may run alongside the gateway
 
 
 class AccessLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One thing that somebody did, or tried to do, one line of JSON."""
+    """An audit record of one action or attempt, stored as one line of JSON."""
 
-    time: str  # RFC 3339, our wall clock
-    by: str  # as they call themselves, where they were refused
+    time: str  # RFC 3339, the gateway's wall clock
+    by: str  # user name; for a rejected attempt, the name that the client claimed
     peer: str = ""  # address of the browser or program
     did: str  # log-in, log-out, add-user, remove-token …
-    whom: str = ""  # the user, token or session that it was done to
-    why_not: str = ""  # empty where it was done
-    skipped: int = 0  # attempts since the last line that were refused unseen, because they came too soon
+    whom: str = ""  # the affected user, token or session
+    why_not: str = ""  # rejection reason; empty on success
+    skipped: int = 0  # attempts rejected by the rate limit, unchecked, since the previous record
 
 
 class AccessAudit:
-    """Refusals have files of their own: however many there are, what was done stays. Every method blocks."""
+    """Writes the access audit. Every method blocks.
+
+    Rejected attempts go to separate files, so they cannot evict the records of successful actions.
+    """
 
     def __init__(self, files: FileSystem, directory: Path, *, stem: str = GATEWAY) -> None:
         self._lock: Final = threading.Lock()
@@ -36,7 +39,7 @@ class AccessAudit:
         self._refused: Final = Series(files, directory, f"{stem}-refused")
 
     def write(self, line: AccessLine) -> None:
-        """Durable when it returns, unless it is a refusal. Raises `StorageError`."""
+        """Append a record, and sync it unless it is a rejection. Raises `StorageError`."""
         with self._lock:
             if line.why_not:
                 self._refused.write(line, sync=False)
@@ -44,7 +47,7 @@ class AccessAudit:
                 self._done.write(line, sync=True)
 
     def close(self) -> None:
-        """Give the files back."""
+        """Close the audit files."""
         with self._lock:
             self._done.close()
             self._refused.close()

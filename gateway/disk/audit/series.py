@@ -1,4 +1,4 @@
-"""A series of numbered files of lines with a bounded total size, as every audit writes."""
+"""A rotating series of numbered line files with a bounded total size, used by every audit."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.filesystem import NO_ROOM, File, FileSystem
 
 FILE_BYTES_MAX: Final = 1 << 20
-FILES_MAX: Final = 8  # of each series
+FILES_MAX: Final = 8  # per series
 FILE_NAME: Final = re.compile(r"(.+)-(\d{6,})\.jsonl")  # the stem of the series, and the number
 
 
@@ -88,7 +88,9 @@ class Series:
         self.append(b"".join([msgspec.json.encode(record) + b"\n" for record in records]), sync=sync)
 
     def append(self, line: bytes, *, sync: bool) -> None:
-        """One line, durable when `sync`. Raises `StorageError`; the line may then still stand in the file.
+        """Append one line, and sync it if `sync` is true.
+
+        On `StorageError` the line may still be in the file.
 
         If another program has removed, renamed, replaced or truncated the open file, a new one is started.
         """
@@ -119,7 +121,7 @@ class Series:
             return False
 
     def _write(self, file: File, line: bytes) -> None:
-        """Keep the file if the disk is only full: a new file for each attempt would evict the old ones."""
+        """Append a line. Keep the file if the disk is full: a new file per attempt would evict the old ones."""
         try:
             file.append(line)
         except OSError as error:
@@ -129,7 +131,7 @@ class Series:
             raise _storage_error(self._directory, error) from error
 
     def sync(self) -> None:
-        """Everything appended is durable."""
+        """Flush all appended lines to disk."""
         if self._file is not None:
             try:
                 self._file.fdatasync()
@@ -138,7 +140,7 @@ class Series:
                 raise _storage_error(self._directory, error) from error
 
     def close(self) -> None:
-        """Give the file back."""
+        """Close the open file."""
         if self._file is not None:
             self._file.close()
             self._file = None
@@ -155,7 +157,7 @@ class Series:
         return file
 
     def _give_up_file(self) -> None:
-        """After an error nothing may be assumed of a file: cut what may be half a line, and start another."""
+        """Abandon the file after an error. Truncate any partial line; the next append starts a new file."""
         file, self._file = self._file, None
         if file is not None:
             try:
@@ -164,7 +166,7 @@ class Series:
                 if not self._size:  # empty files of repeated failures must not evict the old ones
                     self._files.unlink(self._path(self._number))
             except OSError:
-                pass  # the error that brought us here is the one that is raised
+                pass  # the caller raises the original error
 
     def _numbers(self) -> list[int]:
         names = map(FILE_NAME.fullmatch, self._files.listdir(self._directory))

@@ -1,4 +1,4 @@
-"""Commands that go back over a bridge: of what is shown calculated, to the tag behind it."""
+"""Routes a command for a calculated point back over its bridge to the underlying tag."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ from gateway.pipeline.translate.command import Refusal
 
 
 class RefusingService(CommandService, Protocol):
-    """Where refusals are written down, too."""
+    """A `CommandService` that can also audit rejected commands."""
 
-    async def refuse(self, refusal: Refusal, *, issuer: str) -> None:
-        """Write down what is no command."""
+    async def refuse(self, rejection: Refusal, *, issuer: str) -> None:
+        """Audit a request that was rejected before it became a command."""
         ...
 
 
 class BridgedCommandService:
-    """A `CommandService` for servers, with the checks, the audit and the results of the one behind it."""
+    """A `CommandService` for servers that converts bridged commands and delegates checks and auditing."""
 
     def __init__(self, commands: RefusingService) -> None:
         self._commands: Final = commands
         self._inverses: Mapping[tuple[str, str], InverseMapping] = {}
 
     def set(self, inverses: Mapping[tuple[str, str], InverseMapping]) -> None:
-        """Use these from now on, by device and tag of the calculated points."""
+        """Replace the inverse mappings, which are keyed by the device and tag of each calculated point."""
         self._inverses = inverses
 
     def offline_reason(self, device: str) -> str:
-        """As `CommandService.offline_reason`."""
+        """Return why the device is offline, as in `CommandService.offline_reason`."""
         return self._commands.offline_reason(device.removeprefix(INNER))
 
     async def command(
@@ -46,7 +46,7 @@ class BridgedCommandService:
         selection: str = "",
         role: Role | None = None,
     ) -> CommandResult:
-        """As `CommandService.command`."""
+        """Execute a command, redirected to the underlying tag if the point has an inverse mapping."""
         inverse = self._inverses.get((device, tag))
         if inverse is None:
             return await self._commands.command(
@@ -60,7 +60,7 @@ class BridgedCommandService:
         )
 
     async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:
-        """As `CommandService.select`."""
+        """Select a point, redirected to the underlying tag if it has an inverse mapping."""
         inverse = self._inverses.get((device, tag))
         if inverse is None:
             return await self._commands.select(device, tag, value, issuer=issuer)
@@ -70,12 +70,14 @@ class BridgedCommandService:
         return await self._commands.select(inverse.device, inverse.tag, converted[0], issuer=issuer)
 
     async def cancel(self, selection: str) -> None:
-        """As `CommandService.cancel`."""
+        """Cancel a selection in the wrapped service."""
         await self._commands.cancel(selection)
 
-    async def _refuse(self, refusal: Refusal, issuer: str) -> CommandResult:
-        await self._commands.refuse(refusal, issuer=issuer)
-        return CommandResult(id="", outcome=Outcome.REJECTED, reason=refusal.reason, cause=RefusalCause.VALUE)
+    async def _refuse(self, rejection: Refusal, issuer: str) -> CommandResult:
+        await self._commands.refuse(rejection, issuer=issuer)
+        return CommandResult(
+            id="", outcome=Outcome.REJECTED, reason=rejection.reason, cause=RefusalCause.VALUE
+        )
 
 
 def _converted(inverse: InverseMapping, value: Value) -> tuple[Value] | Refusal:

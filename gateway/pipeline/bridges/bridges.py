@@ -1,7 +1,7 @@
-"""Bridges: a reported change of one point becomes a command to another device, with no broker between.
+"""Bridges turn a reported change of one point into a command to another device, without a broker.
 
-Only the newest value of each target waits, and each target device is served by itself: one that is slow or
-away holds up nobody else.
+Only the newest value for each target is queued. Each target device is served independently, so a slow or
+offline device does not delay the others.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from gateway.pipeline.flow.service import FlowService, Subscription
 
 _log = logging.getLogger("gateway.bridge")
 
-STOP_S: Final = 0.3  # at a stop: for commands that are under way
+STOP_S: Final = 0.3  # grace period at shutdown for commands in flight
 WAITING: Final = Bound(
     noun="bridge_waiting",
     unit="values",
@@ -36,10 +36,10 @@ WAITING: Final = Bound(
 
 
 class Bridges(FlowService[BridgePlan]):
-    """All bridges to devices. Takes reports as an outbox does; what waits is in memory alone."""
+    """Runs all bridges to devices. It accepts reports like an outbox, but queues values only in memory."""
 
     def __init__(self, *, commands: AutomaticCommands, read: Read, clock: Clock, launch: Launch) -> None:
-        """`read(device, tag)`: what a target shows. Nothing is written before `open`, nor launched."""
+        """`read(device, tag)` returns a target's current reading. No writes or tasks start before `open`."""
         self._is_open = False
         self._commands = commands
         self._read = read
@@ -48,42 +48,44 @@ class Bridges(FlowService[BridgePlan]):
         self._lanes: dict[str, Lane] = {}
         self._columns: dict[str, dict[Layout, dict[int, tuple[ActiveRoute, ...]]]] = {}
         self.active_routes: dict[Route, ActiveRoute] = {}
-        self.lag: Final = 0  # no reader waits for a bridge
-        self.is_replaying: Final = False  # nor does a bridge read from the disk
+        self.lag: Final = 0  # a bridge never applies backpressure to readers
+        self.is_replaying: Final = False  # a bridge never replays from disk
 
-    # As a service
+    # Service interface
 
     def connect(self, section: BridgePlan) -> Iterable[Subscription]:
-        """As `FlowService.connect`."""
+        """Install the plan's bridges and subscribe to their streams. Implements `FlowService.connect`."""
         self.set(section.bridges)
         return [(stream, (self,)) for stream in section.streams]
 
-    async def start(self, section: BridgePlan) -> None:  # noqa: ARG002 - it is connected
-        """From now on values are written."""
+    # `connect` has already applied the plan
+    async def start(self, section: BridgePlan) -> None:  # noqa: ARG002
+        """Start writing values to the targets."""
         self.open()
 
-    async def reload(self, section: BridgePlan) -> bool:  # noqa: ARG002 - as above
-        """Nothing is left to do."""
+    # `connect` has already applied the plan
+    async def reload(self, section: BridgePlan) -> bool:  # noqa: ARG002
+        """Return True, because `connect` has already applied the new plan."""
         return True
 
     async def stop(self) -> None:
-        """Write nothing more; commands under way have a moment to end."""
+        """Stop writing, and wait briefly for commands in flight."""
         await self.close(within_s=STOP_S)
 
     def status(self) -> tuple[BridgeStatus, ...]:
-        """For `/v1/status`."""
+        """Return the status of each bridge for `/v1/status`."""
         return bridge_status(self.of_each())
 
-    # Inside, and for rehearsals
+    # Internal methods, also used for dry runs
 
     def open(self) -> None:
-        """From now on values are written."""
+        """Start writing values to the targets."""
         self._is_open = True
         for lane in self._lanes.values():
             lane.open()
 
     async def close(self, *, within_s: float) -> None:
-        """Write nothing more; what is under way has so long to end."""
+        """Stop writing, and wait up to `within_s` seconds for commands in flight."""
         lanes = list(self._lanes.values())
         self.set(())
         try:
@@ -91,22 +93,22 @@ class Bridges(FlowService[BridgePlan]):
                 for lane in lanes:
                     await lane.idle.wait()
         except TimeoutError:
-            pass  # its outcome is not known then, and is written down as such
+            pass  # the outcome is then unknown, and is audited as such
 
     def set(self, bridges: Iterable[Bridge]) -> None:
-        """Carry these from now on. A route that stays keeps what waits; each is given another chance."""
-        known, self.active_routes = self.active_routes, {}
+        """Replace the bridges. Unchanged routes keep their queued values, and loop detection is reset."""
+        previous, self.active_routes = self.active_routes, {}
         self._columns = {
             bridge.name: {
                 layout: {
-                    column: tuple(self._active_route(route, known) for route in routes)
-                    for column, routes in own.items()
+                    column: tuple(self._active_route(route, previous) for route in routes)
+                    for column, routes in by_column.items()
                 }
-                for layout, own in bridge.routes.items()
+                for layout, by_column in bridge.routes.items()
             }
             for bridge in bridges
         }
-        for route, active in known.items():
+        for route, active in previous.items():
             if route not in self.active_routes:
                 active.lane.forget(active)
                 active.state = "gone"
@@ -114,7 +116,7 @@ class Bridges(FlowService[BridgePlan]):
             name: lane for name, lane in self._lanes.items() if lane.waiting or self._leads_to(lane)
         }
 
-    def _active_route(self, route: Route, known: Mapping[Route, ActiveRoute]) -> ActiveRoute:
+    def _active_route(self, route: Route, previous: Mapping[Route, ActiveRoute]) -> ActiveRoute:
         device = route.target.device
         lane = self._lanes.get(device)
         if lane is None:
@@ -126,7 +128,7 @@ class Bridges(FlowService[BridgePlan]):
                 launch=self._launch,
                 is_open=self._is_open,
             )
-        active = known.get(route) or ActiveRoute(route, lane)
+        active = previous.get(route) or ActiveRoute(route, lane)
         active.echo = Echo()
         if active.state == "loop":
             active.state = "idle"
@@ -137,60 +139,68 @@ class Bridges(FlowService[BridgePlan]):
         return any(active.lane is lane for active in self.active_routes.values())
 
     def take_waiting(self) -> dict[str, Value]:
-        """What would be written next, by device/tag; it is not any more."""
-        found: dict[str, Value] = {}
+        """Remove and return the queued values, keyed by device/tag."""
+        values: dict[str, Value] = {}
         for lane in self._lanes.values():
-            found |= {active.route.target.name: pending.value for active, pending in lane.waiting.items()}
+            values |= {active.route.target.name: pending.value for active, pending in lane.waiting.items()}
             lane.waiting.clear()
-        return found
+        return values
 
     def of_each(self) -> Iterator[tuple[str, list[ActiveRoute]]]:
-        """What became of each bridge."""
+        """Yield the name and the active routes of each bridge."""
         for name, layouts in self._columns.items():
-            yield name, [one for columns in layouts.values() for found in columns.values() for one in found]
+            yield (
+                name,
+                [active for columns in layouts.values() for routes in columns.values() for active in routes],
+            )
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the number of queued values and its limit."""
         waiting = sum(len(lane.waiting) for lane in self._lanes.values())
         replaced = sum(active.replaced for active in self.active_routes.values())
         return (WAITING.at(waiting, len(self.active_routes), replaced),)
 
     def offer(self, batch: Batch, stream: str) -> None:
-        """Reports of one bridge: changes, heartbeats, events."""
+        """Accept a batch of reports (changes, heartbeats or events) for the bridge named `stream`."""
         by_column = self._columns.get(stream, {}).get(batch.layout)
-        if by_column is None or batch.cause is Cause.HISTORY:  # nothing is set to what was
+        if by_column is None or batch.cause is Cause.HISTORY:  # historical values are never written
             return
         quality = batch.quality
-        is_answer = batch.kind is Kind.EVENT and batch.cause is not Cause.EVENT  # what is, not what happened
+        # current state, not a change
+        is_snapshot = batch.kind is Kind.EVENT and batch.cause is not Cause.EVENT
         for row, column in enumerate(
             batch.columns if batch.columns is not None else range(len(batch.values))
         ):
             for active in by_column.get(column, ()):
-                value, own = batch.values[row], quality[row] if isinstance(quality, tuple) else quality
-                wanted = active.route.wanted(value, own)
-                is_news = not is_answer
-                if active.route.shows_quality:  # a heartbeat repeats it, another value does not
+                value, row_quality = (
+                    batch.values[row],
+                    quality[row] if isinstance(quality, tuple) else quality,
+                )
+                target_value = active.route.wanted(value, row_quality)
+                is_news = not is_snapshot
+                # rewrite the quality on a heartbeat, but not on a value change
+                if active.route.shows_quality:
                     is_news = batch.kind is Kind.SCAN and value == active.seen
                 active.seen = value
-                if is_news or wanted != active.last:
-                    self._take(active, wanted)
+                if is_news or target_value != active.last:
+                    self._take(active, target_value)
 
-    def _take(self, active: ActiveRoute, wanted: Value) -> None:
+    def _take(self, active: ActiveRoute, target_value: Value) -> None:
         if active.state == "loop":
             return
-        if wanted is None:  # what still waits is no longer what the source shows
+        if target_value is None:  # a queued value no longer matches the source
             active.lane.forget(active)
             active.state = "held"
             return
         now_ns = self._clock.monotonic_ns()
-        if wanted != active.last:
-            active.last = wanted
+        if target_value != active.last:
+            active.last = target_value
             hold_ns = active.echo.changed(now_ns) if active.route.may_circle else 0
             if hold_ns is None:
                 self._stop(active)
                 return
             active.not_before_ns = now_ns + hold_ns
-        active.lane.ask(active, PendingValue(wanted, now_ns))
+        active.lane.ask(active, PendingValue(target_value, now_ns))
 
     def _stop(self, active: ActiveRoute) -> None:
         active.state = "loop"

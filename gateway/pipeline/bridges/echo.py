@@ -1,28 +1,28 @@
-"""Whether a source only changes because of what a bridge writes: a value that comes back to where it started.
+"""Detects feedback loops, in which a bridge's source changes only because of what the bridge writes.
 
-The configuration shows its own circles, but not those through a controller's program or another gateway. From
-outside such a circle looks like a source that changes once after each command. So after some of those the
-next command is held back: a source of its own changes all the same, one in a circle stays still until it is
-written to.
+Loops within the configuration can be found statically, but not those through a controller's program or
+another gateway. Such a loop looks like a source that changes once after each command. After a run of those,
+the next command is delayed: an independent source changes anyway, while a looped one stays constant until the
+command is written.
 
-A controller that regulates what it measures looks alike, but hardly so for long at the pace of a scan: only
-what follows that fast counts, and only numbers. Who has such a controller says so (`feedback: true`).
+A closed-loop controller looks similar, but rarely for long at the scan rate, so only fast changes of numbers
+count. Users declare such a controller with `feedback: true`.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-SUSPECT_AFTER: Final = 64  # commands in a row, each followed by one change
+SUSPECT_AFTER: Final = 64  # consecutive commands that were each followed by one change
 SUSPECT_AFTER_MAX: Final = 1 << 20
-PROOFS: Final = 3  # times that it stayed still while held back, and changed again once written to
-FOLLOWS_NS_MAX: Final = 3_000_000_000  # a change later than that is no copy, as fast as values are read
-HOLD_SHARE: Final = 3  # held back for so many times what a change took to follow
+PROOFS: Final = 3  # times the source stayed constant during a delay and changed after the write
+FOLLOWS_NS_MAX: Final = 3_000_000_000  # a later change is too slow to be an echo
+HOLD_SHARE: Final = 3  # the delay is this multiple of the longest echo time
 HOLD_NS_MIN: Final = 1_000_000_000
 
 
 class Echo:
-    """Of one target. Monotonic times come in as arguments."""
+    """The loop detector of one bridge target. The caller passes in monotonic times."""
 
     __slots__ = ("_followed", "_is_held", "_limit", "_longest_ns", "_proofs", "_sent_ns", "_was_held")
 
@@ -34,23 +34,23 @@ class Echo:
         self._followed = 0
         self._proofs = 0
         self._longest_ns = 0
-        self._sent_ns: int | None = None  # when the last command began, while no change followed yet
-        self._is_held = False  # whether the next one is held back
-        self._was_held = False  # whether the last one had been
+        self._sent_ns: int | None = None  # start of the last command, until a change follows it
+        self._is_held = False  # whether the next command is being delayed
+        self._was_held = False  # whether the last command was delayed
 
     def acquit(self) -> None:
-        """It moves by itself; who was suspected once is asked less often."""
+        """Reset after an independent change of the source. If a loop was suspected, double the threshold."""
         if self._followed >= self._limit:
             self._limit = min(2 * self._limit, SUSPECT_AFTER_MAX)
         self._forget()
 
     def sent(self, now_ns: int) -> None:
-        """A command begins."""
+        """Record the start of a command."""
         self._was_held, self._is_held = self._is_held, False
         self._sent_ns = now_ns
 
     def changed(self, now_ns: int) -> int | None:
-        """The source has another value: for how long to hold its command back; None where it is proven."""
+        """Record a source change. Return the delay for its command in ns, or None if a loop is confirmed."""
         if self._is_held or self._sent_ns is None:
             self.acquit()
             return 0

@@ -1,7 +1,7 @@
-"""What waits for one target device, and what became of it.
+"""The queue of bridge values for one target device, and the outcomes of their commands.
 
-A command without an answer is never repeated blindly: the target's own reading says whether it was carried
-out, and only where it shows another value is it sent again.
+An unanswered command is never retried blindly. The target's reading shows whether it was executed, and it is
+resent only if that value differs.
 """
 
 from __future__ import annotations
@@ -26,33 +26,33 @@ from gateway.pipeline.bridges.route import Route
 
 _log = logging.getLogger("gateway.bridge")
 
-LOOK_NS: Final = 1_000_000_000  # how often a device that is away is looked for, and one that gave no answer
-AGAIN_NS: Final = 1_000_000_000  # before what only the moment refused is asked for again
-DOUBT_NS_MAX: Final = 60_000_000_000  # for a reading that says what became of a command without an answer
+LOOK_NS: Final = 1_000_000_000  # check interval for an offline device or an unanswered command
+AGAIN_NS: Final = 1_000_000_000  # retry delay after a transient rejection
+DOUBT_NS_MAX: Final = 60_000_000_000  # timeout for a reading that resolves an unanswered command
 # Limit (Commands): Attempts of a bridge to write one value to a device that does not respond.
-# Beyond: The value is given up.
-TRIES_MAX: Final = 3  # commands of one value that got no answer and were not carried out
-ROUNDED: Final = 1e-4  # share by which a number may be off for having been stored in a register
+# Beyond: The value is discarded.
+TRIES_MAX: Final = 3  # unanswered, unexecuted commands per value
+ROUNDED: Final = 1e-4  # relative tolerance for the rounding of a number stored in a register
 
 Read: TypeAlias = Callable[[str, str], Reading | None]
 
 
 class PendingValue(msgspec.Struct, frozen=True):
-    """A value on its way."""
+    """A value that is waiting to be written to a bridge target."""
 
     value: Value
-    since_ns: int  # monotonic: when it was reported
+    since_ns: int  # monotonic time at which it was reported
 
 
 class _Doubt(msgspec.Struct, frozen=True):
-    """A command without an answer."""
+    """An unanswered command whose outcome is unknown."""
 
     pending: PendingValue
     since_ns: int
 
 
 class ActiveRoute:
-    """One route at work, and what became of its last value."""
+    """The runtime state of a route, including the outcome of its last value."""
 
     __slots__ = (
         "echo",
@@ -72,25 +72,25 @@ class ActiveRoute:
     def __init__(self, route: Route, lane: Lane) -> None:
         self.route: Final = route
         self.lane: Final = lane
-        self.last: Value = None  # asked for last
-        self.seen: Value = None  # of the source, whatever was made of it
+        self.last: Value = None  # last value requested for the target
+        self.seen: Value = None  # last source value, before conversion
         self.state = "idle"  # held, waiting, sent, verified, rejected, unknown, expired, loop, gone
-        self.result: CommandResult | None = None  # of the last command
-        self.objection = ""  # why it was not written yet, where only the moment speaks against it
+        self.result: CommandResult | None = None  # result of the last command
+        self.objection = ""  # reason for a transient rejection of the pending value
         self.not_before_ns = 0
         self.outcomes: Final = Counter[Outcome]()
-        self.replaced = 0  # values that gave way to newer ones
-        self.tries = 0  # commands of one value without an answer
+        self.replaced = 0  # values replaced by newer ones before they were written
+        self.tries = 0  # unanswered commands for the current value
         self.echo = Echo()
 
     @property
     def name(self) -> str:
-        """For people."""
+        """The route's display name, `source → target`."""
         return f"{self.route.source_name} → {self.route.target.name}"
 
     @property
     def trouble(self) -> str:
-        """Why the target does not have what the source shows; empty where it has."""
+        """The reason why the target does not match the source, or "" if it does."""
         if self.state == "waiting":
             return self.lane.offline_reason() or self.objection
         if self.state == "loop":
@@ -103,7 +103,7 @@ class ActiveRoute:
 
 
 class Lane:
-    """One target device: the newest value of each of its tags, one command at a time."""
+    """Writes to one target device, one command at a time. Only the newest value for each tag is queued."""
 
     def __init__(
         self,
@@ -115,7 +115,7 @@ class Lane:
         launch: Launch,
         is_open: bool,
     ) -> None:
-        """`is_open`: whether tasks may be launched yet; else values wait for `open`."""
+        """`is_open` indicates whether tasks may be launched yet. If not, values are queued until `open`."""
         self.device: Final = device
         self._is_open = is_open
         self.waiting: Final[dict[ActiveRoute, PendingValue]] = {}
@@ -126,11 +126,11 @@ class Lane:
         self._launch = launch
         self._is_running = False
         self._woken = asyncio.Event()
-        self.idle: Final = asyncio.Event()  # no command is under way
+        self.idle: Final = asyncio.Event()  # set while no command is in flight
         self.idle.set()
 
     def ask(self, active: ActiveRoute, pending: PendingValue) -> None:
-        """Write this next, instead of what still waits for the same tag."""
+        """Queue a value, replacing any value still queued for the same route."""
         if active in self.waiting:
             active.replaced += 1
         active.tries = 0
@@ -141,13 +141,13 @@ class Lane:
         self._start()
 
     def forget(self, active: ActiveRoute) -> None:
-        """Write nothing of it that is not on its way."""
+        """Discard the route's queued value and pending check. A command in flight continues."""
         self.waiting.pop(active, None)
         self._doubts.pop(active, None)
         self._woken.set()
 
     def open(self) -> None:
-        """Begin with what waits."""
+        """Start writing the queued values."""
         self._is_open = True
         self._start()
 
@@ -158,7 +158,7 @@ class Lane:
             self._launch(f"bridge to {self.device}", self._run())
 
     def offline_reason(self) -> str:
-        """Why the device cannot be written to now; empty while it can."""
+        """Return why the device cannot be written to now, or "" if it can."""
         return self._commands.offline_reason(self.device)
 
     async def _run(self) -> None:
@@ -168,7 +168,7 @@ class Lane:
                 now_ns = self._clock.monotonic_ns()
                 self._forget_late(now_ns)
                 self._look_back(now_ns)
-                active = next((one for one in self.waiting if one.not_before_ns <= now_ns), None)
+                active = next((queued for queued in self.waiting if queued.not_before_ns <= now_ns), None)
                 if active is None:
                     await self._pause(now_ns)
                 elif self.offline_reason():
@@ -180,8 +180,8 @@ class Lane:
             self.idle.set()
 
     async def _pause(self, now_ns: int) -> None:
-        """Until the first may be written, another is asked for, or a doubt may be cleared."""
-        due_ns = [one.not_before_ns for one in self.waiting]
+        """Wait until a queued value is due, a new one arrives, or an unanswered command should be checked."""
+        due_ns = [queued.not_before_ns for queued in self.waiting]
         if self._doubts:
             due_ns.append(now_ns + LOOK_NS)
         if due_ns:
@@ -189,24 +189,23 @@ class Lane:
                 async with asyncio.timeout((min(due_ns) - now_ns) / 1e9):
                     await self._woken.wait()
             except TimeoutError:
-                pass  # that is what was waited for
+                pass  # the timeout is the expected wake-up
 
     def _look_back(self, now_ns: int) -> None:
-        """See whether the target shows what it was told when there was no answer. Only what it does not is
-        written again."""
-        for active, doubt in list(self._doubts.items()):
+        """Check unanswered commands against the target's reading, and requeue those whose value differs."""
+        for active, unanswered in list(self._doubts.items()):
             target = active.route.target
             reading = self._read(target.device, target.tag)
             if reading is not None and self.offline_reason():
-                self._doubts[active] = _Doubt(doubt.pending, now_ns)
-            elif reading is None or now_ns - doubt.since_ns > DOUBT_NS_MAX:
-                del self._doubts[active]  # nobody reads it
-            elif reading.monotonic_ns > doubt.since_ns and is_good(of_value(reading.quality)):
+                self._doubts[active] = _Doubt(unanswered.pending, now_ns)
+            elif reading is None or now_ns - unanswered.since_ns > DOUBT_NS_MAX:
+                del self._doubts[active]  # the target is not being read
+            elif reading.monotonic_ns > unanswered.since_ns and is_good(of_value(reading.quality)):
                 del self._doubts[active]
-                if _is_same(reading.value, doubt.pending.value):
+                if _is_same(reading.value, unanswered.pending.value):
                     active.state = Outcome.VERIFIED.value
                 elif active.tries < TRIES_MAX:
-                    self.waiting[active] = doubt.pending
+                    self.waiting[active] = unanswered.pending
                     active.state = "waiting"
 
     async def _write(self, active: ActiveRoute, pending: PendingValue) -> None:
@@ -219,11 +218,12 @@ class Lane:
             active.echo.acquit()
             active.not_before_ns = self._clock.monotonic_ns() + AGAIN_NS
             active.objection = result.reason
-            if active.state == "waiting":  # else the source has no value any more, or the bridge is gone
+            # otherwise the source has no value any more, or the bridge was removed
+            if active.state == "waiting":
                 self.waiting.setdefault(active, pending)
             return
         active.objection = ""
-        if result.cause is RefusalCause.OVERTAKEN:  # somebody else wrote the tag since: that is what counts
+        if result.cause is RefusalCause.OVERTAKEN:  # a newer command for the tag takes precedence
             active.echo.acquit()
             active.replaced += 1
             if active.state == "waiting" and active not in self.waiting:
@@ -256,7 +256,7 @@ class Lane:
             active.outcomes[Outcome.EXPIRED] += 1
 
 
-def _is_same(found: Value, written: Value) -> bool:
-    if isinstance(found, int | float) and isinstance(written, int | float):
-        return abs(found - written) <= ROUNDED * max(abs(found), abs(written))
-    return found == written
+def _is_same(actual: Value, written: Value) -> bool:
+    if isinstance(actual, int | float) and isinstance(written, int | float):
+        return abs(actual - written) <= ROUNDED * max(abs(actual), abs(written))
+    return actual == written

@@ -1,4 +1,4 @@
-"""Where a bridge leads, and what becomes of a value and its quality on the way."""
+"""Bridge routes, and how they convert a value and its quality for the target."""
 
 from __future__ import annotations
 
@@ -12,31 +12,31 @@ from gateway.pipeline.flow.hub import Stream
 
 
 class Route(msgspec.Struct, frozen=True, kw_only=True):
-    """From one point to one tag. The types fit: the configuration was checked."""
+    """A route from a source point to a target tag. Validation has ensured that the types are compatible."""
 
     source: Point
     target: Point
     takes_uncertain: bool = False
-    substitute: Value = None  # what a value that is not taken is written as; None: nothing is written
+    substitute: Value = None  # written in place of an unusable value; None writes nothing
     shows_quality: bool = (
-        False  # the target gets the quality: 0 good, 1 uncertain, 2 bad; or whether it is good
+        False  # write the quality instead: 0 good, 1 uncertain, 2 bad; for a bool, true if good
     )
-    within_ns: int | None = None  # how long a value may wait for its target
+    within_ns: int | None = None  # maximum time for which a value may be queued
     has_feedback: bool = False  # the source may react to what is written
 
     @property
     def may_circle(self) -> bool:
-        """Whether a value that comes back would be a fault, and could be told from one that does not."""
+        """Whether loop detection applies: the route writes numbers, and feedback is not expected."""
         return not (self.has_feedback or self.shows_quality) and self.target.type in NUMBER_TYPES
 
     @property
     def source_name(self) -> str:
-        """For people: of a calculated one, what it is made from, and how."""
+        """The display name of the source. For a calculated source it shows the input and the expression."""
         return self.source.name.removeprefix(INNER)
 
     def wanted(self, value: Value, quality: Quality) -> Value:
-        """What is to be written; None for nothing."""
-        level = of_value(quality) & LEVEL_MASK  # a bridge carries no time
+        """Return the value to write to the target, or None to write nothing."""
+        level = of_value(quality) & LEVEL_MASK  # time quality is ignored: a bridge carries no timestamps
         if self.shows_quality:
             return level == GOOD if self.target.type is ValueType.BOOL else level >> 16
         if value is None or level & BAD or (level != GOOD and not self.takes_uncertain):
@@ -45,7 +45,7 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class InverseMapping(msgspec.Struct, frozen=True):
-    """From a point that is calculated for a server to the tag behind it."""
+    """Maps a server's calculated point back to the underlying tag."""
 
     device: str
     tag: str
@@ -53,15 +53,15 @@ class InverseMapping(msgspec.Struct, frozen=True):
 
 
 class Bridge(msgspec.Struct, frozen=True):
-    """One line of the configuration: a stream of reports, and where the points of each layout go."""
+    """One configured bridge: the name of its report stream, and the routes for each layout."""
 
     name: str
     routes: Mapping[Layout, Mapping[int, Sequence[Route]]]  # by column
 
 
 class BridgePlan(msgspec.Struct):
-    """All bridges of a configuration, worked out."""
+    """The compiled bridges of a configuration."""
 
     streams: tuple[Stream, ...] = ()  # one for each bridge to devices
     bridges: tuple[Bridge, ...] = ()
-    inverses: dict[tuple[str, str], InverseMapping] = {}  # of what servers show calculated, by device and tag
+    inverses: dict[tuple[str, str], InverseMapping] = {}  # for servers' calculated points, by device and tag

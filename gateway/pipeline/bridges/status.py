@@ -1,4 +1,4 @@
-"""What became of each line of `bridge:`, for people."""
+"""The status of each `bridge:` entry, as shown to operators."""
 
 from __future__ import annotations
 
@@ -12,30 +12,32 @@ from gateway.pipeline.bridges.lane import ActiveRoute
 
 
 class BridgeStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """One line of `bridge:` that leads to devices."""
+    """The status of one `bridge:` entry that writes to devices."""
 
     name: str  # from → to, as configured
     targets: int
-    states: dict[str, int]  # how many are sent, waiting, held … as `ActiveRoute` has it
+    states: dict[str, int]  # number of targets in each `ActiveRoute` state: sent, waiting, held …
     commands_total: dict[str, int] = {}  # by outcome
-    replaced_total: int = 0  # values that gave way to newer ones before they were written
-    trouble: str = ""  # the first target that does not have what its source shows, and why
+    replaced_total: int = 0  # values replaced by newer ones before they were written
+    trouble: str = ""  # the first target that does not match its source, and the reason
 
 
 def bridge_status(bridges: Iterable[tuple[str, list[ActiveRoute]]]) -> tuple[BridgeStatus, ...]:
-    """Of each bridge, by its name and what became of its targets."""
-    found = []
+    """Build the status of each bridge from its name and active routes."""
+    statuses = []
     for name, active_routes in bridges:
         outcomes = sum((active.outcomes for active in active_routes), Counter[Outcome]())
-        troubles = (f"{one.route.target.name}: {one.trouble}" for one in active_routes if one.trouble)
-        found.append(
+        errors = (
+            f"{active.route.target.name}: {active.trouble}" for active in active_routes if active.trouble
+        )
+        statuses.append(
             BridgeStatus(
                 name=name,
                 targets=len(active_routes),
                 states=dict(sorted(Counter(active.state for active in active_routes).items())),
                 commands_total={outcome.value: count for outcome, count in outcomes.items()},
                 replaced_total=sum(active.replaced for active in active_routes),
-                trouble=next(troubles, ""),
+                trouble=next(errors, ""),
             )
         )
-    return tuple(found)
+    return tuple(statuses)

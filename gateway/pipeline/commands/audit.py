@@ -1,4 +1,4 @@
-"""The audit file: every command and what became of it, on disk before anything is sent to a device."""
+"""The command audit. It records every command, before it is sent to a device, and its outcome."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ Key: TypeAlias = tuple[str, str]  # (issuer, id): two issuers may choose the sam
 
 
 class AuditLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One transition of one command, one line of JSON."""
+    """An audit record of one state change of a command, stored as one line of JSON."""
 
-    time: str  # RFC 3339, our wall clock
+    time: str  # RFC 3339, the gateway's wall clock
     id: str
     issuer: str
-    step: str = ""  # "select" or "cancel" of a point; "" of a command
+    step: str = ""  # "select" or "cancel" for a selection; "" for a command
     selection: str = ""  # the id of the selection that a command uses
     target: str
     value: Any = None  # JSON; bytes as base64
@@ -38,7 +38,7 @@ class AuditLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class InterventionLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One thing that somebody did to one tag, or let go, one line of JSON."""
+    """An audit record of a manual override of one tag or its release, stored as one line of JSON."""
 
     time: str
     by: str
@@ -50,15 +50,15 @@ class InterventionLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
 
 
 class KnownCommand(msgspec.Struct, kw_only=True):
-    """A command seen before: what it said, and its answer."""
+    """A previously seen command, with its request and its result."""
 
     key: Key
-    said: bytes  # target and value, to tell a redelivery from an id used twice
+    said: bytes  # encoded target and value, to distinguish a redelivery from a reused id
     result: CommandResult
 
 
 class AuditContents(msgspec.Struct, kw_only=True):
-    """What the files held: commands taken and refused, oldest first, and what was wrong with the files."""
+    """The accepted and rejected commands in the audit files, oldest first, and any problems with the files."""
 
     taken: list[KnownCommand]
     refused: list[KnownCommand]
@@ -70,16 +70,15 @@ _decode: Final = msgspec.json.Decoder(AuditLine).decode
 
 
 def said_by(target: str, value: Value) -> bytes:
-    """What a command asks for, as comparable bytes."""
+    """Encode a command's target and value as bytes for comparison."""
     return _encode((target, value))
 
 
 class Audit:
-    """Series of JSON lines: `commands-*` taken, `refused-*` not taken, `bridges-*`, and `interventions-*`.
+    """The audit series `commands-*` (accepted), `refused-*` (rejected), `bridges-*` and `interventions-*`.
 
-    Apart, because a flood of refusals or a bridge must not rotate away the ids of what was carried out. Every
-    method blocks and may be called from any thread; all but `close` raise `StorageError` where the disk
-    refuses.
+    They are separate so that a flood of rejections or bridge commands cannot rotate out the ids of executed
+    commands. Every method blocks and is thread-safe. All but `close` raise `StorageError` on a disk error.
     """
 
     def __init__(
@@ -105,59 +104,60 @@ class Audit:
         )
 
     def open(self, now_ns: int) -> AuditContents:
-        """Read everything, cut a torn last line, and close what a crash left open.
+        """Read all files, truncate torn last lines, and finalise commands that a crash interrupted.
 
-        With `unknown`, or with `rejected` where it waited for its turn.
+        Their outcome becomes `unknown`, or `rejected` if they were still queued.
         """
         with self._lock:
-            taken, problems = _known(self._commands.open())
-            refused, more = _known(self._refusals.open())
+            accepted, problems = _known(self._commands.open())
+            rejected, more = _known(self._refusals.open())
             torn = [*self._bridges.open()[1], *self._people.open()[1]]
-            for known in taken.values():
-                if known.result.outcome in ON_THE_WAY:
-                    known.result = _interrupted(known.result)
-                    self._commands.append(_closing(known, now_ns), sync=False)
+            for command in accepted.values():
+                if command.result.outcome in ON_THE_WAY:
+                    command.result = _interrupted(command.result)
+                    self._commands.append(_closing(command, now_ns), sync=False)
             self._commands.sync()
         return AuditContents(
-            taken=list(taken.values()), refused=list(refused.values()), problems=problems + more + torn
+            taken=list(accepted.values()), refused=list(rejected.values()), problems=problems + more + torn
         )
 
     def accept(self, command: Command, now_ns: int, waits: str = "") -> None:
-        """Durable when it returns: only now may the command be sent.
+        """Durably record that a command is accepted. It must not be sent before this returns.
 
-        With `waits`, for what, it may not: it is accepted once more, without, when its turn has come.
+        `waits` describes what a queued command is waiting for. Such a command must be accepted again, without
+        `waits`, before it is sent.
         """
         line = _line(command, command.result(Outcome.ACCEPTED, waits), now_ns)
         with self._lock:
             self._commands.append(line, sync=True)
 
     def finish(self, command: Command, result: CommandResult, now_ns: int) -> None:
-        """The outcome of an accepted command. Durable when it returns."""
+        """Durably record the outcome of an accepted command."""
         with self._lock:
             self._commands.append(_line(command, result, now_ns), sync=True)
 
     def refuse(self, command: Command, result: CommandResult, now_ns: int, step: str = "") -> None:
-        """A command that was not accepted. Written, not synced: nothing was done that must be remembered."""
+        """Record a rejected command. It is not synced, because nothing was executed."""
         with self._lock:
             self._refusals.append(_line(command, result, now_ns, step), sync=False)
 
     def select(self, command: Command, result: CommandResult, now_ns: int, step: str) -> None:
-        """A step of a selection. Durable when it returns; it is no command, and its id is not kept."""
+        """Durably record a step of a selection. Its id is not remembered for deduplication."""
         with self._lock:
             self._commands.append(_line(command, result, now_ns, step), sync=True)
 
     def trace(self, command: Command, result: CommandResult, now_ns: int) -> None:
-        """A step of a bridge's command. Written, not synced: it has no id that could come a second time."""
+        """Record a step of a bridge command. It is not synced, because its id cannot be redelivered."""
         with self._lock:
             self._bridges.append(_line(command, result, now_ns), sync=False)
 
     def intervene(self, line: InterventionLine) -> None:
-        """What somebody does to a tag. Durable when it returns: only now may it hold."""
+        """Durably record a manual override. It must not take effect before this returns."""
         with self._lock:
             self._people.write(line, sync=True)
 
     def close(self) -> None:
-        """Give the files back."""
+        """Close the audit files."""
         with self._lock:
             self._people.close()
             self._commands.close()
@@ -182,23 +182,23 @@ def _line(command: Command, result: CommandResult, now_ns: int, step: str = "") 
     )
 
 
-def _closing(known: KnownCommand, now_ns: int) -> bytes:
-    target, value = msgspec.json.decode(known.said)
+def _closing(command: KnownCommand, now_ns: int) -> bytes:
+    target, value = msgspec.json.decode(command.said)
     return _json(
         AuditLine(
             time=rfc3339(now_ns) or str(now_ns),
-            id=known.key[1],
-            issuer=known.key[0],
+            id=command.key[1],
+            issuer=command.key[0],
             target=target,
             value=value,
-            outcome=known.result.outcome,
-            reason=known.result.reason,
+            outcome=command.result.outcome,
+            reason=command.result.reason,
         )
     )
 
 
 def _interrupted(result: CommandResult) -> CommandResult:
-    """What became of a command whose last line says that it was accepted; a reason is what it waited for."""
+    """Return the final result of an interrupted command. A non-empty reason means that it was still queued."""
     if result.reason:
         return msgspec.structs.replace(result, outcome=Outcome.REJECTED, reason=NEVER_SENT)
     return msgspec.structs.replace(result, outcome=Outcome.UNKNOWN, reason=INTERRUPTED)
@@ -209,7 +209,7 @@ def _json(line: AuditLine) -> bytes:
 
 
 def _known(read: tuple[Iterable[bytes], list[str]]) -> tuple[dict[Key, KnownCommand], list[str]]:
-    """Commands by key, each with its last outcome. A damaged line is reported and left out."""
+    """Return the commands by key with their last outcomes, and the problems. Corrupt lines are skipped."""
     lines, problems = read
     commands: dict[Key, KnownCommand] = {}
     for number, text in enumerate(lines, start=1):

@@ -1,4 +1,4 @@
-"""Topics of an uplink that are for somebody beside the command service."""
+"""Routes some of an uplink's topics to a handler other than the command service."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ _log = logging.getLogger("gateway.uplink")
 
 
 class BesideCommands:
-    """The command service of one uplink; messages on some topics go to others."""
+    """Wraps an uplink's command service and diverts messages on certain topics to another handler."""
 
     def __init__(
         self,
         commands: UplinkCommands,
-        hear: Callable[[CommandMessage], None],
+        handler: Callable[[CommandMessage], None],
         topics: Collection[str],
         filters: Sequence[tuple[str, int]],
     ) -> None:
-        """`topics`: those that `hear` takes. `filters`: what is subscribed to for them, each with its QoS."""
+        """Messages on `topics` go to the callback. `filters` are the subscriptions for them, with their QoS."""
         self._commands: Final = commands
-        self._hear: Final = hear
+        self._hear: Final = handler
         self._topics: Final = topics
         self._filters: Final = filters
         self._last_poison = ""
@@ -37,11 +37,11 @@ class BesideCommands:
         self.flooded = commands.flooded
 
     def filters(self, uplink: str) -> Sequence[tuple[str, int]]:
-        """As `UplinkCommands.filters`."""
+        """Return the topic filters of the command service and the extra handler, with their QoS."""
         return [*self._commands.filters(uplink), *self._filters]
 
     def on_message(self, message: CommandMessage) -> None:
-        """As `UplinkCommands.on_message`. A message whose processing raises is logged and discarded."""
+        """Dispatch a message by topic. If the extra handler raises, the message is logged and discarded."""
         if message.topic not in self._topics:
             self._commands.on_message(message)
             return

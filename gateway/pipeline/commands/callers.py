@@ -1,4 +1,4 @@
-"""Programs that may send commands over HTTP: which tags each of them may set."""
+"""Authenticates programs that send commands over HTTP, and checks which tags each may write."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ NOT_FOUND: Final = 404
 
 
 class ParsedRequest(NamedTuple):
-    """What a request asks for. `code` is the answer's where it is refused."""
+    """A parsed command or its rejection. `code` is the HTTP status of a rejection."""
 
     said: ParsedCommand | Refusal
     code: int | None = None
 
 
 class Callers:
-    """The programs of a configuration. A tag is looked up when somebody sets it."""
+    """The HTTP command clients of a configuration. Tags are looked up per request."""
 
     def __init__(self, specs: Mapping[str, CallerSpec], layouts: Sequence[Layout]) -> None:
-        shown = [layout for layout in layouts if not layout.is_inner] if specs else []
-        self._index: Final = LayoutIndex(shown)
-        self._devices: Final = {layout.device for layout in shown}
+        exposed = [layout for layout in layouts if not layout.is_inner] if specs else []
+        self._index: Final = LayoutIndex(exposed)
+        self._devices: Final = {layout.device for layout in exposed}
         self._digests: Final = [(spec.token_digest, name) for name, spec in specs.items()]
         self._matches: Final = {
             name: Match(spec.model.match, tuple(spec.model.where.items())) for name, spec in specs.items()
@@ -42,16 +42,16 @@ class Callers:
         return bool(self._digests)
 
     def with_token(self, token: bytes) -> str | None:
-        """Its name. Takes as long for a wrong token as for a right one."""
+        """Return the name of the caller with this token, or None. The comparison takes constant time."""
         digest = token_digest(token)
-        found = [name for known, name in self._digests if hmac.compare_digest(known, digest)]
-        return found[0] if found else None
+        names = [name for expected, name in self._digests if hmac.compare_digest(expected, digest)]
+        return names[0] if names else None
 
     def understood(self, caller: str, target: str, payload: bytes) -> ParsedRequest:
-        """What `caller` asks for with a payload for `device/tag`."""
+        """Authorise and parse a request from `caller` to write `payload` to `device/tag`."""
         device, _, tag = target.partition("/")
-        place = self._index.find(device, tag)
-        if place is None:
+        location = self._index.find(device, tag)
+        if location is None:
             if device in self._devices:
                 tags = [name for name in self._index.tags_of(device) if self._may(caller, device, name)]
                 reason = f"{device} has no tag {tag!r}{nearest(tag, tags)}"
@@ -61,13 +61,13 @@ class Callers:
         if not self._may(caller, device, tag):
             reason = f"{caller} may not set {target}: `http: commands` says which tags it may"
             return ParsedRequest(Refusal(reason=reason, target=target), FORBIDDEN)
-        layout, column = place
-        said = parse_command(layout.points[column], payload)
-        return ParsedRequest(said, BAD_REQUEST if isinstance(said, Refusal) else None)
+        layout, column = location
+        parsed = parse_command(layout.points[column], payload)
+        return ParsedRequest(parsed, BAD_REQUEST if isinstance(parsed, Refusal) else None)
 
     def _may(self, caller: str, device: str, tag: str) -> bool:
-        match, place = self._matches.get(caller), self._index.find(device, tag)
-        if match is None or place is None or not match.covers(device, tag):
+        match, location = self._matches.get(caller), self._index.find(device, tag)
+        if match is None or location is None or not match.covers(device, tag):
             return False
-        layout, column = place
+        layout, column = location
         return not match.where or match.where.takes(attributes_of(layout, layout.points[column]))

@@ -1,4 +1,4 @@
-"""Commands from any source: read, judged, carried out by a driver, answered."""
+"""Parses commands from any source, has them validated and executed by a driver, and replies."""
 
 from __future__ import annotations
 
@@ -38,10 +38,8 @@ from gateway.pipeline.translate.payload import Format
 from gateway.pipeline.translate.translator import TranslationMap, Translator, compile_map
 from gateway.pipeline.views.source import CommandCounts
 
-AT_ONCE_MAX: Final = 256  # commands being judged or carried out; beyond it they are refused
-REFUSED_AT_ONCE_MAX: Final = (
-    1024  # with those whose refusal is being written down; beyond it they are counted only
-)
+AT_ONCE_MAX: Final = 256  # commands being validated or executed; further ones are rejected
+REFUSED_AT_ONCE_MAX: Final = 1024  # including rejections being audited; further commands are only counted
 _LIVE: Final = Arrival()
 _FREE: Final = Policy()
 
@@ -61,9 +59,9 @@ class _Rule(msgspec.Struct, frozen=True):
 
 
 class CommandDispatcher(Part):
-    """The command service: every command passes here on its way to the gatekeeper.
+    """The command service, which passes every command on to the gatekeeper.
 
-    Implements `CommandService`, for servers and bridges, and `UplinkCommands`, for what comes as messages.
+    Implements `CommandService` for servers and bridges, and `UplinkCommands` for uplink messages.
     """
 
     def __init__(
@@ -77,9 +75,9 @@ class CommandDispatcher(Part):
         release: Callable[[], None],
         leads: Callable[[], Awaitable[bool]] | None = None,
     ) -> None:
-        """`target_of(device)`: the driver that writes to it. Between `hold` and `release` it is urgent.
+        """`target_of(device)` returns the device's driver. `hold` and `release` bracket urgent command work.
 
-        `leads()`: whether this gateway leads its cluster, for rules that say so.
+        `leads()` returns whether this gateway is the cluster leader, for rules with `when: leading`.
         """
         self._leads: Final = leads
         self._hold = hold
@@ -89,26 +87,26 @@ class CommandDispatcher(Part):
         self._launch = launch
         self._target_of = target_of
         self._rules: dict[str, list[_Rule]] = {}
-        self.callers = Callers({}, ())  # who may send commands over HTTP
-        self.under_way = 0  # commands being judged or carried out
-        self.last = ""  # one line for people
-        self.crowded_out = 0  # refused because too many were under way
-        self.unaudited = 0  # refused in a flood without a line in the audit file
+        self.callers = Callers({}, ())  # programs that may send commands over HTTP
+        self.under_way = 0  # commands being validated or executed
+        self.last = ""  # one-line summary of the last command
+        self.crowded_out = 0  # commands rejected because too many were in flight
+        self.unaudited = 0  # commands rejected during a flood without an audit record
 
     def set_rules(self, site: Site, layouts: Sequence[Layout], writables: Mapping[str, Writable]) -> None:
-        """Use the rules of `site` from now on. `writables`: of the same site."""
+        """Apply the command rules of `site`. `writables` must come from the same site."""
         self._rules = {}
         for rule in site.commands:
-            if not rule.model.topic:  # of an uplink that has no topics for users to name
+            if not rule.model.topic:  # this uplink has no configurable topics
                 continue
-            wanted = TranslationMap(gateway=site.name, site=site.site, commands=command_spec(rule))
-            compiled = compile_map(wanted, layouts)
+            translation = TranslationMap(gateway=site.name, site=site.site, commands=command_spec(rule))
+            compiled = compile_map(translation, layouts)
             self._rules.setdefault(rule.uplink, []).append(_Rule(rule, compiled, policy_of(rule)))
         self.callers = Callers(site.callers, layouts)
         self._gatekeeper.use_points(writables)
 
     def status(self) -> CommandCounts:
-        """What became of commands."""
+        """Return the command counts by outcome."""
         outcomes = self._gatekeeper.outcomes
         return CommandCounts(
             accepted_total=outcomes[Outcome.ACCEPTED],
@@ -121,11 +119,11 @@ class CommandDispatcher(Part):
         )
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the current sizes and limits of the command queues."""
         return (UNDER_WAY.at(self.under_way, AT_ONCE_MAX, self.crowded_out), *self._gatekeeper.levels())
 
     def metrics(self) -> Iterable[Family]:
-        """What the audit file does not have."""
+        """Yield the count of commands that are missing from the audit file."""
         yield Family(
             name="gateway_command_unaudited_commands_total",
             help="Commands refused in a flood, answered and not in the audit file.",
@@ -134,53 +132,53 @@ class CommandDispatcher(Part):
         )
 
     def filters(self, uplink: str) -> tuple[tuple[str, int], ...]:
-        """Topics that an uplink is to subscribe to, with their QoS."""
+        """Return the topic filters that an uplink must subscribe to, with their QoS."""
         return tuple(
-            (topic_filter, one.rule.model.qos)
-            for one in self._rules.get(uplink, ())
-            for topic_filter in one.translator.filters
+            (topic_filter, rule.rule.model.qos)
+            for rule in self._rules.get(uplink, ())
+            for topic_filter in rule.translator.filters
         )
 
     def topics_of(self, point: str) -> list[str]:
-        """Where `device/tag` can be commanded."""
-        rules = [one for own in self._rules.values() for one in own]
-        pairs = [pair for one in rules for pair in one.translator.command_topics()]
+        """Return the topics that accept commands for `device/tag`."""
+        rules = [rule for uplink_rules in self._rules.values() for rule in uplink_rules]
+        pairs = [pair for rule in rules for pair in rule.translator.command_topics()]
         return [topic.decode() for topic, name in pairs if name == point]
 
     def on_message(self, message: CommandMessage) -> None:
-        """A message came in on a command topic."""
-        rule, said = self.understood(message.uplink, message.topic, message.payload)
-        if message.skipped_bytes and said is not None:
-            said = _too_long(said, message.skipped_bytes)
-        if rule is None or said is None:
+        """Handle a message received on a command topic."""
+        rule, parsed = self.understood(message.uplink, message.topic, message.payload)
+        if message.skipped_bytes and parsed is not None:
+            parsed = _too_long(parsed, message.skipped_bytes)
+        if rule is None or parsed is None:
             message.acknowledge()
             return
         if self.under_way >= AT_ONCE_MAX:
             self.crowded_out += 1
-            said = _too_many(said)
+            parsed = _too_many(parsed)
         if self.under_way >= REFUSED_AT_ONCE_MAX:
             self._answer(
                 message,
                 rule,
-                said.reply_topic,
-                CommandResult(id=said.id or "", outcome=Outcome.REJECTED, reason="a flood of commands"),
+                parsed.reply_topic,
+                CommandResult(id=parsed.id or "", outcome=Outcome.REJECTED, reason="a flood of commands"),
             )
             self.flooded()
             message.acknowledge()
             return
         self.under_way += 1
         self._hold()
-        work = self._handle(message, rule, said)
-        # Each turn of the loop that a command waits for is milliseconds while much is read.
+        work = self._handle(message, rule, parsed)
+        # Start eagerly: under heavy polling, each event loop iteration costs the command milliseconds.
         self._launch("command", work if rule.rule.model.when == "leading" else begun(work))
 
     def flooded(self) -> None:
-        """As `UplinkCommands.flooded`."""
+        """Count a command that was rejected during a flood without an audit record."""
         self.unaudited += 1
 
-    def objection(self, said: ParsedCommand, *, issuer: str) -> str:
-        """Why a command would be refused now; empty where it would not."""
-        return self._gatekeeper.objection(said, issuer=issuer)
+    def objection(self, parsed: ParsedCommand, *, issuer: str) -> str:
+        """Return why a command would be rejected now, or "" if it would be accepted."""
+        return self._gatekeeper.objection(parsed, issuer=issuer)
 
     def written_value(self, device: str, tag: str, value: Value) -> Value:
         """Return `value` as the driver would round it; None if that is unknown or it cannot be written."""
@@ -189,11 +187,11 @@ class CommandDispatcher(Part):
             return None
         try:
             return target.written_value(device, tag, value)
-        except (ArithmeticError, ValueError):  # the command itself is refused with the reason
+        except (ArithmeticError, ValueError):  # the command itself is rejected with the reason
             return None
 
     def offline_reason(self, device: str) -> str:
-        """Why a device cannot be written to now; empty while it can."""
+        """Return why a device cannot be written to now, or "" if it can."""
         return self._gatekeeper.offline_reason(device)
 
     async def command(
@@ -209,15 +207,15 @@ class CommandDispatcher(Part):
         policy: Policy = _FREE,
         role: Role | None = None,
     ) -> CommandResult:
-        """What a client of one of our servers wants written: it waits for the answer."""
-        said = _asked(device, tag, value, issued_ns)
+        """Execute a write from a client of one of the gateway's servers, and return the result."""
+        parsed = _asked(device, tag, value, issued_ns)
         return await self.execute(
-            said, issuer=issuer, arrival=arrival, policy=policy, selection=selection, role=role
+            parsed, issuer=issuer, arrival=arrival, policy=policy, selection=selection, role=role
         )
 
     async def execute(
         self,
-        said: ParsedCommand | Refusal,
+        parsed: ParsedCommand | Refusal,
         *,
         issuer: str,
         arrival: Arrival = _LIVE,
@@ -226,62 +224,62 @@ class CommandDispatcher(Part):
         on_progress: Callable[[CommandResult], None] = lambda _result: None,
         role: Role | None = None,
     ) -> CommandResult:
-        """What somebody wants written who waits for the answer, or why it is no command.
+        """Execute a parsed command, or audit a rejected request, and return the result.
 
-        `on_progress`: as for `Gatekeeper.execute`. `role`: as for `CommandService.command`.
+        See `Gatekeeper.execute` for `on_progress` and `CommandService.command` for `role`.
         """
-        if role is not None and isinstance(said, ParsedCommand):
-            target = f"{said.device}/{said.tag}"
-            # What was carried out once is answered as it was then, whatever the person may do now.
-            is_known = said.id is not None and self.known(said.id, issuer=issuer) is not None
-            objection = None if is_known else self._gatekeeper.objection_to_role(target, role)
-            if objection is not None:
-                refusal = Refusal(
-                    reason=objection.reason, target=target, reply_topic=said.reply_topic, id=said.id
+        if role is not None and isinstance(parsed, ParsedCommand):
+            target = f"{parsed.device}/{parsed.tag}"
+            # A repeated command gets its original result, regardless of the user's current role.
+            is_known = parsed.id is not None and self.known(parsed.id, issuer=issuer) is not None
+            denial = None if is_known else self._gatekeeper.objection_to_role(target, role)
+            if denial is not None:
+                rejection = Refusal(
+                    reason=denial.reason, target=target, reply_topic=parsed.reply_topic, id=parsed.id
                 )
-                refused = await self._gatekeeper.refuse(refusal, issuer=issuer)
-                self._note(refusal, refused)
-                return msgspec.structs.replace(refused, cause=objection.cause)
-        if isinstance(said, Refusal):
-            result = await self._gatekeeper.refuse(said, issuer=issuer)
-            self._note(said, result)
+                rejected = await self._gatekeeper.refuse(rejection, issuer=issuer)
+                self._note(rejection, rejected)
+                return msgspec.structs.replace(rejected, cause=denial.cause)
+        if isinstance(parsed, Refusal):
+            result = await self._gatekeeper.refuse(parsed, issuer=issuer)
+            self._note(parsed, result)
             return result
         with self._at_work() as go_on:
             if go_on is None:
-                return await self._gatekeeper.refuse(_too_many(said), issuer=issuer)
+                return await self._gatekeeper.refuse(_too_many(parsed), issuer=issuer)
 
             def progress(result: CommandResult) -> None:
                 go_on()
                 on_progress(result)
 
             result = await self._gatekeeper.execute_parsed(
-                said,
-                self._target_of(said.device) or _Nobody(),
+                parsed,
+                self._target_of(parsed.device) or _Nobody(),
                 progress,
                 issuer=issuer,
                 arrival=arrival,
                 policy=policy,
                 selection=selection,
             )
-        self._note(said, result)
+        self._note(parsed, result)
         return result
 
-    async def refuse(self, refusal: Refusal, *, issuer: str) -> None:
-        """Write down what is no command, or may not be one."""
-        await self.execute(refusal, issuer=issuer)
+    async def refuse(self, rejection: Refusal, *, issuer: str) -> None:
+        """Audit a request that is invalid or not permitted."""
+        await self.execute(rejection, issuer=issuer)
 
     def known(self, identity: str, *, issuer: str) -> CommandResult | None:
-        """What became of a command, by its id; None where nobody remembers it."""
+        """Return the result of the command with this id, or None if it is not remembered."""
         return self._gatekeeper.known(identity, issuer=issuer)
 
     async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:
-        """What a client of one of our servers selects before it operates."""
-        said = _asked(device, tag, value)
+        """Select a point for a client of one of the gateway's servers (select-before-operate)."""
+        parsed = _asked(device, tag, value)
         with self._at_work() as go_on:
             if go_on is None:
-                return await self._gatekeeper.refuse(_too_many(said), issuer=issuer)
+                return await self._gatekeeper.refuse(_too_many(parsed), issuer=issuer)
             route = self._target_of(device) or _Nobody()
-            result = await self._gatekeeper.select(said, route, issuer=issuer)
+            result = await self._gatekeeper.select(parsed, route, issuer=issuer)
         if result.outcome is Outcome.ACCEPTED:
             self._launch("selection", self._gatekeeper.watch_selection(result.id))
         return result
@@ -289,20 +287,20 @@ class CommandDispatcher(Part):
     async def command_automatically(
         self, device: str, tag: str, value: Value, *, issuer: str
     ) -> CommandResult:
-        """What a bridge wants written. Each of its targets has one at a time, beside those of people."""
+        """Execute a bridge's write. Each target has one at a time, not counted against the limit for users."""
         route = self._target_of(device) or _Nobody()
         return await self._gatekeeper.execute_automatic(_asked(device, tag, value), route, issuer=issuer)
 
     async def cancel(self, selection: str) -> None:
-        """What was selected is not wanted any more."""
+        """Cancel a selection."""
         await self._gatekeeper.cancel(selection)
 
     @contextmanager
     def _at_work(self) -> Iterator[Callable[[], None] | None]:
-        """While a command is judged and carried out; None where too many are already.
+        """Count a command as in flight and pause the readers. Yield None if the limit is reached.
 
-        What it gives is called once the command is accepted: from then on no reader is held back for it, for
-        it may wait for a slow device.
+        Call the yielded function once the command is accepted. It resumes the readers, because the command
+        may then wait for a slow device.
         """
         if self.under_way >= AT_ONCE_MAX:
             yield None
@@ -326,26 +324,29 @@ class CommandDispatcher(Part):
     def understood(
         self, uplink: str, topic: str, payload: bytes
     ) -> tuple[_Rule | None, ParsedCommand | Refusal | None]:
-        """The rule whose topic it is, else the one that can say best what is wrong; and what it says."""
+        """Parse a message and return the matching rule and the command.
+
+        If no rule yields a command, return the most useful rejection and its rule.
+        """
         name = topic.encode()
-        found: tuple[_Rule | None, ParsedCommand | Refusal | None] = (None, None)
+        best: tuple[_Rule | None, ParsedCommand | Refusal | None] = (None, None)
         for rule in self._rules.get(uplink, ()):
             try:
                 with isolated():
-                    said = rule.translator.backward(name, payload)
+                    parsed = rule.translator.backward(name, payload)
             except PoisonInput as error:
-                said = Refusal(reason=f"{topic}: {error}", target=topic)
-            if isinstance(said, ParsedCommand):
-                return rule, said
-            if found[1] is None or (said.reply_topic is not None and found[1].reply_topic is None):
-                found = (rule, said)
-        return found
+                parsed = Refusal(reason=f"{topic}: {error}", target=topic)
+            if isinstance(parsed, ParsedCommand):
+                return rule, parsed
+            if best[1] is None or (parsed.reply_topic is not None and best[1].reply_topic is None):
+                best = (rule, parsed)
+        return best
 
-    async def _handle(self, message: CommandMessage, rule: _Rule, said: ParsedCommand | Refusal) -> None:
+    async def _handle(self, message: CommandMessage, rule: _Rule, parsed: ParsedCommand | Refusal) -> None:
         is_open = True
 
         def close() -> None:
-            """The id is on disk, or nothing will be done: the broker need not send it again."""
+            """Acknowledge the message once its id is on disk or it is certain not to be executed."""
             nonlocal is_open
             if is_open:
                 is_open = False
@@ -355,36 +356,38 @@ class CommandDispatcher(Part):
         def progress(result: CommandResult) -> None:
             if result.outcome is Outcome.ACCEPTED:
                 close()
-            self._answer(message, rule, said.reply_topic, result)
+            self._answer(message, rule, parsed.reply_topic, result)
 
         try:
             if rule.rule.model.when == "leading" and not (self._leads and await self._leads()):
-                return  # to whoever leads: that one answers
+                return  # the leader handles the command and replies
             issuer = f"uplink:{message.uplink}"
-            if isinstance(said, Refusal):
-                result = await self._gatekeeper.refuse(said, issuer=issuer)
+            if isinstance(parsed, Refusal):
+                result = await self._gatekeeper.refuse(parsed, issuer=issuer)
             else:
                 result = await self._gatekeeper.execute_parsed(
-                    said if rule.rule.model.rule.dedupe == "id" else msgspec.structs.replace(said, id=None),
-                    self._target_of(said.device) or _Nobody(),
+                    parsed
+                    if rule.rule.model.rule.dedupe == "id"
+                    else msgspec.structs.replace(parsed, id=None),
+                    self._target_of(parsed.device) or _Nobody(),
                     progress,
                     issuer=issuer,
                     arrival=message.arrival,
                     policy=rule.policy,
                 )
-                if said.id is not None:
-                    result = msgspec.structs.replace(result, id=said.id)
-            self._note(said, result)
-            self._answer(message, rule, said.reply_topic, result)
+                if parsed.id is not None:
+                    result = msgspec.structs.replace(result, id=parsed.id)
+            self._note(parsed, result)
+            self._answer(message, rule, parsed.reply_topic, result)
         finally:
             self.under_way -= 1
             close()
 
-    def _note(self, said: ParsedCommand | Refusal, result: CommandResult) -> None:
-        target = f"{said.device}/{said.tag}" if isinstance(said, ParsedCommand) else said.target
-        asked = f" = {said.value!r}" if isinstance(said, ParsedCommand) else ""
+    def _note(self, parsed: ParsedCommand | Refusal, result: CommandResult) -> None:
+        target = f"{parsed.device}/{parsed.tag}" if isinstance(parsed, ParsedCommand) else parsed.target
+        value_text = f" = {parsed.value!r}" if isinstance(parsed, ParsedCommand) else ""
         reason = f": {result.reason}" if result.reason else ""
-        self.last = f"{target}{asked} {result.outcome.value}{reason}"
+        self.last = f"{target}{value_text} {result.outcome.value}{reason}"
 
     def _answer(
         self, message: CommandMessage, rule: _Rule, topic: bytes | None, result: CommandResult
@@ -400,23 +403,23 @@ def _asked(device: str, tag: str, value: Value, issued_ns: int | None = None) ->
     )
 
 
-def _too_long(said: ParsedCommand | Refusal, size_bytes: int) -> Refusal:
-    target = f"{said.device}/{said.tag}" if isinstance(said, ParsedCommand) else said.target
+def _too_long(parsed: ParsedCommand | Refusal, size_bytes: int) -> Refusal:
+    target = f"{parsed.device}/{parsed.tag}" if isinstance(parsed, ParsedCommand) else parsed.target
     reason = f"{target}: found {size_bytes} bytes, expected at most {PAYLOAD_BYTES_MAX}"
-    return Refusal(reason=reason, target=target, reply_topic=said.reply_topic)
+    return Refusal(reason=reason, target=target, reply_topic=parsed.reply_topic)
 
 
-def _too_many(said: ParsedCommand | Refusal) -> Refusal:
+def _too_many(parsed: ParsedCommand | Refusal) -> Refusal:
     return Refusal(
         reason=f"{AT_ONCE_MAX} commands are under way already",
-        target=f"{said.device}/{said.tag}" if isinstance(said, ParsedCommand) else said.target,
-        reply_topic=said.reply_topic,
-        id=said.id,
+        target=f"{parsed.device}/{parsed.tag}" if isinstance(parsed, ParsedCommand) else parsed.target,
+        reply_topic=parsed.reply_topic,
+        id=parsed.id,
     )
 
 
 class _Nobody:
-    """Stands in for a driver that is not there (any more)."""
+    """A placeholder for a missing driver. It rejects every command."""
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:  # noqa: ARG002
         reason = f"no driver for {command.device}"
@@ -424,7 +427,7 @@ class _Nobody:
 
 
 def command_spec(rule: CommandRule) -> CommandSpec:
-    """The rule in translate's words."""
+    """Convert a configured command rule to the translator's `CommandSpec`."""
     model = rule.model
     return CommandSpec(
         match=tuple(model.match),
@@ -438,7 +441,7 @@ def command_spec(rule: CommandRule) -> CommandSpec:
 
 
 def check_commands(site: Site, layouts: Iterable[Layout]) -> list[Problem]:
-    """What is wrong with the names in rules that rename: others cannot clash once their topics do not."""
+    """Return naming problems in rules with `rename`. Other rules cannot clash unless their topics do."""
     problems: list[Problem] = []
     for rule in site.commands:
         if not rule.model.rename:
@@ -448,11 +451,14 @@ def check_commands(site: Site, layouts: Iterable[Layout]) -> list[Problem]:
                 TranslationMap(gateway=site.name, site=site.site, commands=command_spec(rule)), layouts
             )
         except RuleError as error:
-            problems += [Problem((*rule.path, *one.path), one.found, one.expected) for one in error.problems]
+            problems += [
+                Problem((*rule.path, *problem.path), problem.found, problem.expected)
+                for problem in error.problems
+            ]
     return problems
 
 
 def policy_of(rule: CommandRule) -> Policy:
-    """What a rule demands of the age of its commands."""
-    asked = rule.model.rule
-    return Policy(ttl_ns=asked.ttl_ns, age_proof=AgeProof(asked.age_proof))
+    """Return a rule's policy on the age of commands."""
+    settings = rule.model.rule
+    return Policy(ttl_ns=settings.ttl_ns, age_proof=AgeProof(settings.age_proof))

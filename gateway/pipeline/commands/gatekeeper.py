@@ -1,4 +1,4 @@
-"""The one way to devices: judges a command, writes it down, has it carried out, and answers."""
+"""The only path for commands to devices: validates, audits and executes each command and returns its result."""
 
 from __future__ import annotations
 
@@ -45,11 +45,11 @@ Progress: TypeAlias = Callable[[CommandResult], None]
 
 
 class Gatekeeper:
-    """Every command passes here, wherever it comes from. Owned by the event loop; starts no tasks.
+    """Validates, audits and executes commands from every source. Runs in the event loop and starts no tasks.
 
-    A command is carried out at most once: its id is on disk before it is sent, a second one with the same id
-    gets the answer of the first, also after a restart. What cannot be written down is not carried out.
-    A point has one command at a time; a set-point that comes meanwhile waits, what switches is refused.
+    A command is executed at most once: its id is on disk before it is sent, and a duplicate gets the first
+    result, even after a restart. A command that cannot be audited is not executed. Each point has one command
+    in flight; further set-points are queued, and switching commands are rejected.
     """
 
     def __init__(
@@ -62,28 +62,33 @@ class Gatekeeper:
         offline_reason: Callable[[str], str],
         taken_max: int = TAKEN_MAX,
     ) -> None:
-        """`opened` is what `audit.open` returned; `offline_reason(device)` is "" while a device is there."""
+        """`opened` is the result of `audit.open`.
+
+        `offline_reason(device)` returns "" while the device is online.
+        """
         self._clock = clock
         self._audit = audit
         self._run_in_thread = run_in_thread
         self.offline_reason: Final = offline_reason
-        self.inhibition: Callable[[str], str] = lambda _target: ""  # who forbids to write to it, and why
+        # returns who inhibited a target and why, or ""
+        self.inhibition: Callable[[str], str] = lambda _target: ""
         self.told: Callable[[Command, CommandResult], None] = lambda _command, _result: None
-        """What became of each command, once."""
+        """Callback that receives the final result of each command, once."""
         self._taken = Memory(opened.taken, taken_max)
         self._refused = Memory(opened.refused, REFUSED_MAX)
         self._points: Mapping[str, Writable] = {}
         self._queues = PointQueues()
-        self._answers: dict[Key, asyncio.Future[CommandResult]] = {}  # of commands accepted and not done
+        # result futures of accepted, unfinished commands
+        self._answers: dict[Key, asyncio.Future[CommandResult]] = {}
         self._last_ns: dict[str, int] = {}  # by target: when the last command was accepted
         self._selections = Selections(clock=clock, note=self._note_selection)
         self._ids_made = 0
-        self._held_up: dict[str, str] = {}  # target of a bridge → why it was not written last
+        self._held_up: dict[str, str] = {}  # bridge target → reason for its last rejection
         self._started_ns = clock.wall_ns()
         self.outcomes: Final = Counter[Outcome]()
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the sizes and limits of the id caches, queues and selections."""
         return (
             TAKEN.at(len(self._taken), self._taken.limit, self._taken.forgotten),
             REFUSED.at(len(self._refused), self._refused.limit, self._refused.forgotten),
@@ -92,12 +97,15 @@ class Gatekeeper:
         )
 
     def use_points(self, points: Mapping[str, Writable]) -> None:
-        """What exists from now on, by name; the writable and the others, so that each gets its own reason."""
+        """Replace the points, keyed by name.
+
+        Read-only ones are included so that rejections can name the reason.
+        """
         self._points = points
         self._last_ns = {name: last for name, last in self._last_ns.items() if name in self._points}
 
     def command(self, parsed: ParsedCommand, *, issuer: str, policy: Policy, selection: str = "") -> Command:
-        """A command from what a message said; it gets an id of ours where it has none."""
+        """Build a `Command` from a parsed message, generating an id if it has none."""
         ttl_ns = effective_ttl_ns(policy, parsed.ttl_ns)
         self._ids_made += 1
         return Command(
@@ -123,7 +131,7 @@ class Gatekeeper:
         policy: Policy,
         selection: str = "",
     ) -> CommandResult:
-        """`execute` for what a message said, under the stricter of its own and the rule's time to live."""
+        """Execute a parsed message, using the shorter of its own and the rule's time to live."""
         command = self.command(parsed, issuer=issuer, policy=policy, selection=selection)
         return await self.execute(
             command,
@@ -142,61 +150,64 @@ class Gatekeeper:
         arrival: Arrival | None = None,
         policy: Policy | None = None,
     ) -> CommandResult:
-        """Judge, write down, wait for its turn, carry out. The result is final.
+        """Validate, audit, queue and execute a command, and return its final result.
 
-        `on_progress` gets ACCEPTED once the id is on disk, with what it waits for, and SENT once the device
-        has confirmed where a read-back follows. A route that raises leaves the command UNKNOWN: it may have
-        been sent.
+        `on_progress` receives ACCEPTED once the id is on disk, with what the command is waiting for, and SENT
+        once the device has confirmed if a read-back follows. If `route` raises, the outcome is UNKNOWN,
+        because the command may have been sent.
         """
         key: Key = (command.issuer, command.id)
-        said = said_by(command.target, command.value)
-        known = self._taken.get(key) or self._refused.get(key)
-        if known is not None:
-            return await self._answer_again(command, known, said)
-        objection = self._objection(command, arrival or Arrival(), policy or Policy(), route)
-        if objection is not None:
-            result = objection.result(command)
-            self._refused.remember(KnownCommand(key=key, said=said, result=result))
+        request = said_by(command.target, command.value)
+        remembered = self._taken.get(key) or self._refused.get(key)
+        if remembered is not None:
+            return await self._answer_again(command, remembered, request)
+        rejected = self._objection(command, arrival or Arrival(), policy or Policy(), route)
+        if rejected is not None:
+            result = rejected.result(command)
+            self._refused.remember(KnownCommand(key=key, said=request, result=result))
             return await self._refuse(command, result)
         limited = self._with_deadline(command, policy or Policy())
-        known = KnownCommand(key=key, said=said, result=command.result(Outcome.ACCEPTED))
-        self._taken.remember(known)
-        answer = self._answers[key] = asyncio.get_running_loop().create_future()
-        turn = self._queues.enter(limited, self._points[command.target].queue)
+        remembered = KnownCommand(key=key, said=request, result=command.result(Outcome.ACCEPTED))
+        self._taken.remember(remembered)
+        result_future = self._answers[key] = asyncio.get_running_loop().create_future()
+        queue_entry = self._queues.enter(limited, self._points[command.target].queue)
         selected = self._selections.take(command)
         try:
-            known.result = await self._execute_in_turn(turn, route, on_progress, selected)
+            remembered.result = await self._execute_in_turn(queue_entry, route, on_progress, selected)
         except BaseException:
-            known.result = (
+            remembered.result = (
                 command.result(Outcome.UNKNOWN, "was interrupted; it may have been sent")
-                if turn.has_begun
+                if queue_entry.has_begun
                 else command.result(Outcome.REJECTED, NEVER_SENT)
             )
             raise
         finally:
-            self._queues.leave(turn)
+            self._queues.leave(queue_entry)
             del self._answers[key]
-            answer.set_result(known.result)
-            self.outcomes[known.result.outcome] += 1
-        return known.result
+            result_future.set_result(remembered.result)
+            self.outcomes[remembered.result.outcome] += 1
+        return remembered.result
 
     async def select(self, parsed: ParsedCommand, route: CommandTarget, *, issuer: str) -> CommandResult:
-        """As `CommandService.select`. `watch_selection` is to be run for one that is accepted."""
+        """Select a point, as in `CommandService.select`.
+
+        If it is accepted, the caller must run `watch_selection`.
+        """
         command = self.command(parsed, issuer=issuer, policy=Policy())
-        objection = self._objection(command, Arrival(), Policy(), route, queue=Queue.NEVER)
-        if objection is None and self._selections.is_full():
+        rejected = self._objection(command, Arrival(), Policy(), route, queue=Queue.NEVER)
+        if rejected is None and self._selections.is_full():
             reason = f"{SELECTIONS_MAX} points are selected already"
-            objection = rejection(reason, RefusalCause.CROWDED)
-        if objection is None:
+            rejected = rejection(reason, RefusalCause.CROWDED)
+        if rejected is None:
             return await self._selections.select(command, route)
-        return await self._refuse(command, objection.result(command), step="select")
+        return await self._refuse(command, rejected.result(command), step="select")
 
     async def watch_selection(self, selection: str) -> None:
-        """Until it is used or cancelled; cancels it when its time runs out."""
+        """Wait until a selection is used or cancelled, and cancel it on timeout."""
         await self._selections.watch(selection)
 
     async def cancel(self, selection: str) -> None:
-        """As `CommandService.cancel`."""
+        """Cancel a selection, as in `CommandService.cancel`."""
         await self._selections.cancel(selection)
 
     async def _note_selection(self, command: Command, result: CommandResult, step: str) -> None:
@@ -205,39 +216,41 @@ class Gatekeeper:
     async def execute_automatic(
         self, parsed: ParsedCommand, route: CommandTarget, *, issuer: str
     ) -> CommandResult:
-        """A command of a bridge: judged like any other, audited in files of its own, its id not remembered.
+        """Execute a bridge command.
 
-        Where only the moment speaks against it, the result `is_passing`.
+        It is validated as usual but audited separately, and its id is not remembered.
+
+        For a transient rejection, the result has `is_passing` set.
         """
         command = self.command(parsed, issuer=issuer, policy=Policy())
-        objection = self._objection_to_wish(command, route)
-        if objection is not None:
-            return await self._hold_up(command, objection.result(command))
+        rejected = self._objection_to_wish(command, route)
+        if rejected is not None:
+            return await self._hold_up(command, rejected.result(command))
         queue = self._points[command.target].queue
-        objection = self._objection_to_moment(command, queue) or self._objection_to_device(command)
-        if objection is not None:
-            return await self._hold_up(command, objection.result(command, is_passing=True))
-        turn = self._queues.enter(command, queue, is_carried=True)
+        rejected = self._objection_to_moment(command, queue) or self._objection_to_device(command)
+        if rejected is not None:
+            return await self._hold_up(command, rejected.result(command, is_passing=True))
+        queue_entry = self._queues.enter(command, queue, is_carried=True)
         try:
-            if turn.waits_for and (objection := await self._wait(turn, route)) is not None:
-                is_passing = objection.cause is not RefusalCause.OVERTAKEN
-                return await self._hold_up(command, objection.result(command, is_passing=is_passing))
-            if fault := await self._trace(command, command.result(Outcome.ACCEPTED)):
-                return _unwritten(fault).result(command, is_passing=True)
+            if queue_entry.waits_for and (rejected := await self._wait(queue_entry, route)) is not None:
+                is_passing = rejected.cause is not RefusalCause.OVERTAKEN
+                return await self._hold_up(command, rejected.result(command, is_passing=is_passing))
+            if audit_error := await self._trace(command, command.result(Outcome.ACCEPTED)):
+                return _unwritten(audit_error).result(command, is_passing=True)
             if reason := self.inhibition(command.target):
-                objection = rejection(reason, RefusalCause.INHIBITED)
-                return await self._hold_up(command, objection.result(command, is_passing=True))
+                rejected = rejection(reason, RefusalCause.INHIBITED)
+                return await self._hold_up(command, rejected.result(command, is_passing=True))
             self._held_up.pop(command.target, None)
             self._last_ns[command.target] = self._clock.monotonic_ns()
             result = await self._send(command, route, lambda: None)
             self.told(command, result)
         finally:
-            self._queues.leave(turn)
+            self._queues.leave(queue_entry)
         await self._trace(command, result)
         return result
 
     async def _hold_up(self, command: Command, result: CommandResult) -> CommandResult:
-        """Write down why a bridge's command is refused: once, where it is asked for again and again."""
+        """Audit the rejection of a bridge command. A repeated transient rejection is recorded only once."""
         if not result.is_passing or self._held_up.get(command.target) != result.reason:
             self._held_up[command.target] = result.reason
             self.told(command, result)
@@ -245,18 +258,18 @@ class Gatekeeper:
         return result
 
     async def _trace(self, command: Command, result: CommandResult) -> str:
-        """Write a step of a bridge's command down; why that cannot be, else empty."""
+        """Audit a step of a bridge command. Return the error message, or "" on success."""
         try:
             await self._run_in_thread(partial(self._audit.trace, command, result, self._clock.wall_ns()))
         except StorageError as error:
             return str(error)
         return ""
 
-    async def refuse(self, refusal: Refusal, *, issuer: str) -> CommandResult:
-        """Write down a message that could not even be read as a command; the result is its answer."""
-        device, _, tag = refusal.target.partition("/")
+    async def refuse(self, rejected: Refusal, *, issuer: str) -> CommandResult:
+        """Audit a message that could not be parsed as a command, and return the result to reply with."""
+        device, _, tag = rejected.target.partition("/")
         command = Command(
-            id=refusal.id or "",
+            id=rejected.id or "",
             device=device,
             tag=tag,
             value=None,
@@ -264,19 +277,23 @@ class Gatekeeper:
             received_ns=self._clock.wall_ns(),
             deadline_monotonic_ns=self._clock.monotonic_ns(),
         )
-        result = command.result(Outcome.REJECTED, refusal.reason)
+        result = command.result(Outcome.REJECTED, rejected.reason)
         return await self._refuse(command, result)
 
     async def _execute_in_turn(
-        self, turn: CommandTurn, route: CommandTarget, on_progress: Progress, selected: OpenSelection | None
+        self,
+        queue_entry: CommandTurn,
+        route: CommandTarget,
+        on_progress: Progress,
+        selected: OpenSelection | None,
     ) -> CommandResult:
-        command = turn.command
+        command = queue_entry.command
         try:
-            objection = await self._accept(turn, route, on_progress)
+            rejected = await self._accept(queue_entry, route, on_progress)
         except StorageError as error:
-            objection = _unwritten(str(error))  # half of the line may have reached the disk
-        if objection is not None:
-            result = objection.result(command)
+            rejected = _unwritten(str(error))  # part of the audit line may have reached the disk
+        if rejected is not None:
+            result = rejected.result(command)
             if selected is not None:
                 await self._selections.give_up(selected, result.reason)
         else:
@@ -286,39 +303,41 @@ class Gatekeeper:
         return result
 
     async def _accept(
-        self, turn: CommandTurn, route: CommandTarget, on_progress: Progress
+        self, queue_entry: CommandTurn, route: CommandTarget, on_progress: Progress
     ) -> Objection | None:
-        """Write it down and wait for its turn; what speaks against it then. Raises `StorageError`.
+        """Audit a command and wait for its turn. Return a rejection or None. Raises `StorageError`.
 
-        One that waits is written down twice: after a crash the file says whether it may have been sent.
+        A queued command is audited twice, so that after a crash the file shows whether it may have been sent.
         """
-        command = turn.command
-        if turn.waits_for:
-            waits = f"waits for the command {turn.waits_for}"
+        command = queue_entry.command
+        if queue_entry.waits_for:
+            waits = f"waits for the command {queue_entry.waits_for}"
             await self._run_in_thread(partial(self._audit.accept, command, self._clock.wall_ns(), waits))
             on_progress(command.result(Outcome.ACCEPTED, waits))
-            if (objection := await self._wait(turn, route)) is not None:
-                return objection
+            if (rejected := await self._wait(queue_entry, route)) is not None:
+                return rejected
         await self._run_in_thread(partial(self._audit.accept, command, self._clock.wall_ns()))
         self._last_ns[command.target] = self._clock.monotonic_ns()
         if (late := self._too_late(command)) is not None:
             return late
-        if not turn.waits_for:
+        if not queue_entry.waits_for:
             on_progress(command.result(Outcome.ACCEPTED))
         return None
 
-    async def _wait(self, turn: CommandTurn, route: CommandTarget) -> Objection | None:
-        """For its turn; then the configuration may be another, and the device gone."""
-        command = turn.command
+    async def _wait(self, queue_entry: CommandTurn, route: CommandTarget) -> Objection | None:
+        """Wait for the command's turn, then revalidate it, as the configuration or device state may have
+        changed.
+        """
+        command = queue_entry.command
         within_ns = command.deadline_monotonic_ns - self._clock.monotonic_ns()
         return (
-            await self._queues.wait(turn, within_ns=within_ns)
+            await self._queues.wait(queue_entry, within_ns=within_ns)
             or self._objection_to_wish(command, route)
             or self._objection_to_device(command)
         )
 
     def _too_late(self, command: Command) -> Objection | None:
-        """What became true while it was written down, which a slow disk makes long."""
+        """Recheck inhibition and the deadline after the audit write, which can be slow."""
         if reason := self.inhibition(command.target):
             return rejection(reason, RefusalCause.INHIBITED)
         late_ns = self._clock.monotonic_ns() - command.deadline_monotonic_ns
@@ -360,27 +379,29 @@ class Gatekeeper:
             log.error("a refused command is not in the audit file", extra=_facts(command, result, error))
         return result
 
-    async def _answer_again(self, command: Command, known: KnownCommand, said: bytes) -> CommandResult:
-        if said != known.said:
-            target, value = msgspec.json.decode(known.said)
+    async def _answer_again(
+        self, command: Command, remembered: KnownCommand, request: bytes
+    ) -> CommandResult:
+        if request != remembered.said:
+            target, value = msgspec.json.decode(remembered.said)
             reason = f"the id was used before, for {target} = {value}; expected an id of its own"
             return await self._refuse(command, command.result(Outcome.REJECTED, reason))
-        answer = self._answers.get(known.key)
-        return known.result if answer is None else await asyncio.shield(answer)
+        result_future = self._answers.get(remembered.key)
+        return remembered.result if result_future is None else await asyncio.shield(result_future)
 
     def known(self, identity: str, *, issuer: str) -> CommandResult | None:
-        """What became of a command, ACCEPTED while it is in progress; None where nobody remembers it."""
+        """Return a command's result, ACCEPTED while it is in progress, or None if its id is not remembered."""
         key = (issuer, identity)
-        found = self._taken.get(key) or self._refused.get(key)
-        return None if found is None else found.result
+        remembered = self._taken.get(key) or self._refused.get(key)
+        return None if remembered is None else remembered.result
 
     def objection(self, parsed: ParsedCommand, *, issuer: str) -> str:
-        """Why a live command would not be carried out now; empty where it would. Nothing is written down."""
-        found = self._objection(self.command(parsed, issuer=issuer, policy=Policy()), Arrival(), Policy())
-        return "" if found is None else found.reason
+        """Return why a live command would be rejected now, or "". Nothing is audited."""
+        rejected = self._objection(self.command(parsed, issuer=issuer, policy=Policy()), Arrival(), Policy())
+        return "" if rejected is None else rejected.reason
 
     def objection_to_role(self, target: str, role: Role | None) -> Objection | None:
-        """Whether a person of this role may not write the point. None: a program."""
+        """Return a rejection if a user with `role` may not write the point. A `role` of None means a program."""
         return objection_to_role(target, role, self._points)
 
     def _objection(
@@ -392,7 +413,7 @@ class Gatekeeper:
         *,
         queue: Queue | None = None,
     ) -> Objection | None:
-        """The first reason not to carry it out. `queue`: where it is not that of the point."""
+        """Return the first reason to reject a command, or None. `queue` overrides the point's queue mode."""
         return (
             self._objection_to_wish(command, route)
             or objection_to_arrival(arrival)
@@ -404,14 +425,14 @@ class Gatekeeper:
         )
 
     def _objection_to_wish(self, command: Command, route: CommandTarget | None) -> Objection | None:
-        """What is wrong with it whenever it comes: its point, or its value."""
-        if (objection := objection_to_target(command, self._points)) is not None:
-            return objection
+        """Check the command's target and value, which do not depend on timing."""
+        if (rejected := objection_to_target(command, self._points)) is not None:
+            return rejected
         if not implements(route, JudgingTarget):
             return None
         try:
             reason = route.value_objection(command)
-        except Exception as error:  # who gave the command gets an answer, whatever the driver does
+        except Exception as error:  # the issuer must get a result even if the driver raises
             log.exception("a driver fails to judge a value", extra={"target": command.target})
             reason = f"its driver fails to judge the value: {type(error).__name__}: {error}"
             return rejection(f"{command.target}: {reason}", RefusalCause.DEVICE)
@@ -431,10 +452,10 @@ class Gatekeeper:
     def _objection_to_moment(self, command: Command, queue: Queue) -> Objection | None:
         if reason := self.inhibition(command.target):
             return rejection(reason, RefusalCause.INHIBITED)
-        if (objection := self._queues.objection(command, queue)) is not None:
-            return objection
-        if (objection := self._selections.objection(command)) is not None:
-            return objection
+        if (rejected := self._queues.objection(command, queue)) is not None:
+            return rejected
+        if (rejected := self._selections.objection(command)) is not None:
+            return rejected
         last_ns = self._last_ns.get(command.target)
         interval_ns = self._points[command.target].interval_ns_min
         if last_ns is not None and (since_ns := self._clock.monotonic_ns() - last_ns) < interval_ns:
@@ -443,7 +464,7 @@ class Gatekeeper:
         return None
 
     def _with_deadline(self, command: Command, policy: Policy) -> Command:
-        """A command that is already old has only the rest of its time to live."""
+        """Return the command with its deadline shortened by the time since it was issued."""
         if policy.ttl_ns is None or command.issued_ns is None or not self._clock.is_synchronised():
             return command
         rest_ns = policy.ttl_ns - max(self._clock.wall_ns() - command.issued_ns, 0)
@@ -451,8 +472,8 @@ class Gatekeeper:
         return msgspec.structs.replace(command, deadline_monotonic_ns=deadline_ns)
 
 
-def _unwritten(fault: str) -> Objection:
-    return rejection(f"{fault}; what cannot be audited is not carried out", RefusalCause.STORAGE)
+def _unwritten(audit_error: str) -> Objection:
+    return rejection(f"{audit_error}; what cannot be audited is not carried out", RefusalCause.STORAGE)
 
 
 def _facts(command: Command, result: CommandResult, error: Exception) -> dict[str, str]:

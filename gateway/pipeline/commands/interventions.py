@@ -1,6 +1,6 @@
-"""What people do to tags at run time: substitute a value, take a point out of service, inhibit a control.
+"""Manual overrides of tags: substitute a value, take a point out of service, or inhibit a control.
 
-It is on disk before it holds, and holds until somebody lets go or its time is over, also over restarts.
+An override is stored before it takes effect. It lasts, across restarts, until it is released or expires.
 """
 
 from __future__ import annotations
@@ -18,110 +18,132 @@ from gateway.disk.whole import WholeFile
 from gateway.pipeline.flow.overrides import OUT_OF_SERVICE, Shown, substituted
 from gateway.pipeline.translate.payload import rfc3339
 
-INTERVENTIONS_MAX: Final = 1000  # at once: above it something else than a person is at work
+INTERVENTIONS_MAX: Final = 1000  # active at once; more than this suggests a runaway program
 FILE: Final = "interventions"
 
 
 class Kind(enum.Enum):
-    """What is done to a tag."""
+    """The kind of manual override on a tag."""
 
-    SUBSTITUTED = "substituted"  # shows a value of people; commands go on
-    OUT_OF_SERVICE = "out-of-service"  # shows no value, takes no commands
-    INHIBITED = "inhibited"  # takes no commands; its value goes on
+    SUBSTITUTED = "substituted"  # shows an operator's value; commands are still allowed
+    OUT_OF_SERVICE = "out-of-service"  # shows no value and rejects commands
+    INHIBITED = "inhibited"  # rejects commands; the value still updates
 
 
 class Intervention(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One thing that somebody did to one tag."""
+    """A manual override of one tag."""
 
     tag: str  # device/tag
     kind: Kind
-    value: bool | int | float | str | None = None  # of SUBSTITUTED
+    value: bool | int | float | str | None = None  # the substituted value, for SUBSTITUTED
     by: str
     why: str = ""
     since_ns: int
-    until_ns: int | None = None  # by our clock; None: until somebody lets go
+    until_ns: int | None = None  # expiry by the gateway's wall clock; None means until released
 
     @property
     def is_of_value(self) -> bool:
-        """Whether it stands in the place of what the device says: a tag has one such."""
+        """Whether the override replaces the device's value. A tag has at most one such override."""
         return self.kind is not Kind.INHIBITED
 
     @property
     def refuses_commands(self) -> bool:
-        """Whether nothing is written to the tag."""
+        """Whether the override blocks commands to the tag."""
         return self.kind is not Kind.SUBSTITUTED
 
     def shown(self) -> Shown:
-        """Value and quality of the tag, where it `is_of_value`."""
+        """Return the value and quality that the tag shows. Valid only if `is_of_value`."""
         return OUT_OF_SERVICE if self.kind is Kind.OUT_OF_SERVICE else substituted(self.value)
 
     def said(self) -> str:
-        """`inhibited by anna since 2026-05-01T07:00:00Z: valve is open`, for people."""
+        """Return a description such as `inhibited by anna since 2026-05-01T07:00:00Z: valve is open`."""
         until = "" if self.until_ns is None else f" until {moment(self.until_ns)}"
-        why = f": {self.why}" if self.why else ""
-        return f"{self.kind.value} by {self.by} since {moment(self.since_ns)}{until}{why}"
+        reason = f": {self.why}" if self.why else ""
+        return f"{self.kind.value} by {self.by} since {moment(self.since_ns)}{until}{reason}"
 
 
 def moment(time_ns: int) -> str:
-    """`2026-05-01T07:00:00Z`: to the second, for people."""
+    """Format a time to the second, such as `2026-05-01T07:00:00Z`."""
     return (rfc3339(time_ns // 1_000_000_000 * 1_000_000_000) or "").replace(".000", "")
 
 
 class Interventions:
-    """All that hold, by tag. Changed by replacing the whole: see `with_one` and `without`."""
+    """An immutable collection of the active overrides, by tag.
 
-    def __init__(self, found: Iterable[Intervention] = ()) -> None:
-        self._found: Final = {(one.tag, one.is_of_value): one for one in found}
+    `with_one` and `without` return modified copies.
+    """
+
+    def __init__(self, interventions: Iterable[Intervention] = ()) -> None:
+        self._found: Final = {
+            (intervention.tag, intervention.is_of_value): intervention for intervention in interventions
+        }
 
     def __len__(self) -> int:
         return len(self._found)
 
     def all(self) -> tuple[Intervention, ...]:
-        """In the order in which they were made."""
+        """Return all overrides in order of creation."""
         return tuple(self._found.values())
 
     def of(self, tag: str) -> tuple[Intervention, ...]:
-        """Of one tag: of its value, of its control, or both."""
-        return tuple(one for key in ((tag, True), (tag, False)) if (one := self._found.get(key)) is not None)
+        """Return a tag's overrides: that of its value, that of its control, or both."""
+        return tuple(
+            intervention
+            for key in ((tag, True), (tag, False))
+            if (intervention := self._found.get(key)) is not None
+        )
 
     def with_one(self, new: Intervention) -> Interventions:
-        """With one more, in the place of one of the same kind."""
+        """Return a copy with `new` added, replacing the tag's override of the same category."""
         return Interventions([*self.without([*self.of_kind_of(new)]).all(), new])
 
     def of_kind_of(self, new: Intervention) -> tuple[Intervention, ...]:
-        """What a new one takes the place of."""
-        return tuple(one for one in self.of(new.tag) if one.is_of_value is new.is_of_value)
+        """Return the overrides that `new` would replace."""
+        return tuple(
+            intervention for intervention in self.of(new.tag) if intervention.is_of_value is new.is_of_value
+        )
 
-    def without(self, gone: Iterable[Intervention]) -> Interventions:
-        """Without some."""
-        left_out = {(one.tag, one.is_of_value) for one in gone}
-        return Interventions(one for key, one in self._found.items() if key not in left_out)
+    def without(self, removed: Iterable[Intervention]) -> Interventions:
+        """Return a copy without the given overrides."""
+        left_out = {(intervention.tag, intervention.is_of_value) for intervention in removed}
+        return Interventions(intervention for key, intervention in self._found.items() if key not in left_out)
 
     def shown(self) -> dict[str, Shown]:
-        """What tags show in the place of their devices' values."""
-        return {one.tag: one.shown() for one in self._found.values() if one.is_of_value}
+        """Return the value and quality of each tag whose value is overridden."""
+        return {
+            intervention.tag: intervention.shown()
+            for intervention in self._found.values()
+            if intervention.is_of_value
+        }
 
     def objection(self, tag: str) -> str:
-        """Why nothing may be written to a tag; empty where it may."""
-        found = [one for one in self.of(tag) if one.refuses_commands] if self._found else []
-        return f"{tag} is {found[-1].said()}" if found else ""
+        """Return why writes to a tag are blocked, or "" if they are not."""
+        blocking = (
+            [intervention for intervention in self.of(tag) if intervention.refuses_commands]
+            if self._found
+            else []
+        )
+        return f"{tag} is {blocking[-1].said()}" if blocking else ""
 
 
 class InterventionFile:
-    """Where they are kept. Every method blocks."""
+    """The file that stores the active overrides. Every method blocks."""
 
     def __init__(self, filesystem: FileSystem, directory: Path) -> None:
         self._file = WholeFile(filesystem, directory / FILE)
 
     def read(self) -> Interventions:
-        """What holds. Raises `StorageError` where that cannot be told: then nothing may be assumed."""
+        """Return the stored overrides.
+
+        Raises `StorageError` if they cannot be read and are therefore unknown.
+        """
         return Interventions(self._file.read_json(list[Intervention], default=[]))
 
     def write(self, interventions: Interventions) -> None:
-        """Durable once it returns; a crash leaves the old ones or the new ones. Raises `StorageError`."""
+        """Store the overrides atomically and durably. Raises `StorageError`."""
         self._file.write(msgspec.json.encode(interventions.all()))
 
 
 def is_value(value: Value) -> bool:
-    """Whether people can substitute it: bytes have no text."""
+    """Return whether a value can be substituted. Bytes cannot, because they have no text form."""
     return isinstance(value, bool | int | float | str)

@@ -1,4 +1,4 @@
-"""What speaks against a command before anything is done: pure questions, each with the reason for people."""
+"""Side-effect-free checks of a command before execution. Each failure has a human-readable reason."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.core.figures import exact
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.role import Role
 
-CLOCK_SKEW_NS_MAX: Final = 2_000_000_000  # how far in the future an issue time may lie
+CLOCK_SKEW_NS_MAX: Final = 2_000_000_000  # how far in the future an issue time may be
 _TYPES: Final[dict[ValueType, tuple[type, ...]]] = {
     ValueType.BOOL: (bool,),
     ValueType.INT: (int,),
@@ -27,48 +27,48 @@ _TYPES: Final[dict[ValueType, tuple[type, ...]]] = {
 
 
 class Objection(NamedTuple):
-    """Why a command is not carried out."""
+    """The reason why a command is not executed."""
 
     outcome: Outcome
-    reason: str  # for people
+    reason: str  # human-readable
     cause: RefusalCause
 
     def result(self, command: Command, *, is_passing: bool = False) -> CommandResult:
-        """The answer to `command`."""
+        """Return this rejection as the result of `command`."""
         return command.result(self.outcome, self.reason, cause=self.cause, is_passing=is_passing)
 
 
 def rejection(reason: str, cause: RefusalCause) -> Objection:
-    """Nothing was changed, and that is final."""
+    """Return a final rejection, which means that nothing was changed."""
     return Objection(Outcome.REJECTED, reason, cause)
 
 
 class Queue(enum.Enum):
-    """What becomes of a command that comes while another one for its point is under way."""
+    """How a command is handled if another command for the same point is in flight."""
 
-    NEVER = "never"  # it is rejected as busy: what switches must not wait
-    EVERY = "every"  # it waits for its turn
-    LATEST = "latest"  # it waits, and takes the place of those that do
+    NEVER = "never"  # rejected as busy, because switching commands must not wait
+    EVERY = "every"  # queued in order
+    LATEST = "latest"  # queued, replacing any commands that are already waiting
 
 
 class Writable(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A point and what may be written to it, in engineering units."""
+    """A point and the limits on writing to it, in engineering units."""
 
     point: Point
     low: float | None = None
     high: float | None = None
-    interval_ns_min: int = 0  # between two accepted commands
+    interval_ns_min: int = 0  # minimum time between two accepted commands
     queue: Queue = Queue.NEVER
-    role: Role = Role.OPERATOR  # of the persons who may write it
+    role: Role = Role.OPERATOR  # minimum role of a user who may write it
 
 
-def effective_ttl_ns(policy: Policy, asked_ns: int | None) -> int | None:
-    """The shorter of what the rule and the issuer set; None where neither does."""
-    return min((ttl for ttl in (policy.ttl_ns, asked_ns) if ttl is not None), default=None)
+def effective_ttl_ns(policy: Policy, requested_ns: int | None) -> int | None:
+    """Return the shorter of the rule's and the issuer's time to live, or None if neither is set."""
+    return min((ttl for ttl in (policy.ttl_ns, requested_ns) if ttl is not None), default=None)
 
 
 def objection_to_target(command: Command, points: Mapping[str, Writable]) -> Objection | None:
-    """Whether there is such a point, it may be written, and the value fits."""
+    """Return a rejection unless the point exists, is writable and accepts the value."""
     writable = points.get(command.target)
     if writable is None:
         return rejection(f"there is no point {command.target}", RefusalCause.NOT_WRITABLE)
@@ -81,7 +81,7 @@ def objection_to_target(command: Command, points: Mapping[str, Writable]) -> Obj
 
 
 def objection_to_role(target: str, role: Role | None, points: Mapping[str, Writable]) -> Objection | None:
-    """Whether this person may write the point. None: a program that the configuration admits."""
+    """Return a rejection if `role` may not write the point. A `role` of None means a configured program."""
     writable = points.get(target)
     if role is None or writable is None or role >= writable.role:
         return None
@@ -90,7 +90,7 @@ def objection_to_role(target: str, role: Role | None, points: Mapping[str, Writa
 
 
 def objection_to_arrival(arrival: Arrival) -> Objection | None:
-    """Whether the way it came speaks against it."""
+    """Return a rejection for a retained message, or for a redelivery without an id."""
     if arrival.retained:
         reason = "a retained message is of any age; publish commands without retain"
         return rejection(reason, RefusalCause.AGE)
@@ -101,7 +101,7 @@ def objection_to_arrival(arrival: Arrival) -> Objection | None:
 
 
 def objection_to_age(command: Command, arrival: Arrival, policy: Policy, clock: Clock) -> Objection | None:
-    """Whether it is too old, or its age cannot be told where that matters."""
+    """Return a rejection if the command has a time to live and is too old or its age cannot be verified."""
     ttl_ns = policy.ttl_ns
     if ttl_ns is None:
         return None
@@ -118,8 +118,8 @@ def objection_to_age(command: Command, arrival: Arrival, policy: Policy, clock: 
     lives = arrival.expiry_ns is not None and arrival.expiry_ns <= ttl_ns and not arrival.redelivered
     if policy.age_proof is AgeProof.LIVE_DELIVERY and lives:
         return None
-    why = 'it has no issue time, expected "t"' if command.issued_ns is None else UNSYNCHRONISED
-    reason = f"may be {seconds(ttl_ns)} old at most, and its age cannot be verified: {why}"
+    detail = 'it has no issue time, expected "t"' if command.issued_ns is None else UNSYNCHRONISED
+    reason = f"may be {seconds(ttl_ns)} old at most, and its age cannot be verified: {detail}"
     return rejection(reason, RefusalCause.AGE)
 
 
@@ -144,5 +144,5 @@ def _objection_to_value(writable: Writable, value: Value) -> str:
 
 
 def seconds(duration_ns: int) -> str:
-    """For people."""
+    """Format a duration in seconds for messages."""
     return f"{duration_ns / 1e9:.3g} s"

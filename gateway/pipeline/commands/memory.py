@@ -1,4 +1,4 @@
-"""Commands that were seen before, so that none is carried out twice."""
+"""Remembers recent commands, so that none is executed twice."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from gateway.core.command import Outcome
 from gateway.pipeline.commands.audit import Key, KnownCommand
 from gateway.pipeline.commands.point_queue import IN_PROGRESS_MAX, WAITING_MAX
 
-TAKEN_MAX: Final = 10_000  # ids of accepted commands remembered; beyond it the oldest are forgotten
-REFUSED_MAX: Final = 1_000  # ids of refused commands remembered
+TAKEN_MAX: Final = 10_000  # ids of accepted commands remembered; beyond this the oldest are evicted
+REFUSED_MAX: Final = 1_000  # ids of rejected commands remembered
 UNFINISHED_MAX: Final = IN_PROGRESS_MAX * (1 + WAITING_MAX)
 
 TAKEN: Final = Bound(
@@ -33,16 +33,16 @@ REFUSED: Final = Bound(
 
 
 class Memory:
-    """The last commands by key; those under way are never forgotten."""
+    """A bounded cache of recent commands by key. Commands in progress are never evicted."""
 
     __slots__ = ("_known", "forgotten", "limit")
 
-    def __init__(self, known: Iterable[KnownCommand], limit: int) -> None:
+    def __init__(self, commands: Iterable[KnownCommand], limit: int) -> None:
         self._known: OrderedDict[Key, KnownCommand] = OrderedDict()
         self.limit = limit
         self.forgotten = 0
-        for one in known:
-            self.remember(one)
+        for command in commands:
+            self.remember(command)
 
     def __len__(self) -> int:
         return len(self._known)
@@ -50,8 +50,8 @@ class Memory:
     def get(self, key: Key) -> KnownCommand | None:
         return self._known.get(key)
 
-    def remember(self, known: KnownCommand) -> None:
-        self._known[known.key] = known
+    def remember(self, command: KnownCommand) -> None:
+        self._known[command.key] = command
         while len(self._known) > self.limit:
             key, oldest = next(iter(self._known.items()))
             if oldest.result.outcome is Outcome.ACCEPTED:

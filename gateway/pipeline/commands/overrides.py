@@ -1,4 +1,7 @@
-"""What people do to tags of a running gateway: judged, audited, on disk, and only then true."""
+"""Applies manual overrides in a running gateway.
+
+Each is validated, audited and stored before it takes effect.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +47,7 @@ HELD: Final = Bound(
     beyond="further ones are refused",
     lost="refused",
 )
-GATEWAY: Final = "gateway"  # who ends what has run out
+GATEWAY: Final = "gateway"  # actor recorded in the audit when an override expires
 _KINDS: Final = {
     "substitute": Kind.SUBSTITUTED,
     "block": Kind.OUT_OF_SERVICE,
@@ -53,15 +56,15 @@ _KINDS: Final = {
 
 
 class _No(Exception):
-    """A request that is refused: (code, why)."""
+    """A rejected override request, with an HTTP status code and a reason."""
 
-    def __init__(self, code: int, why: str) -> None:
-        super().__init__(why)
+    def __init__(self, code: int, reason: str) -> None:
+        super().__init__(reason)
         self.code: Final = code
 
 
 class ManualOverrides(Part):
-    """Implements `OperatorSource`. One request after the other: each sees what the one before did."""
+    """Manages manual overrides and implements `OperatorSource`. Requests are processed one at a time."""
 
     def __init__(
         self,
@@ -80,13 +83,16 @@ class ManualOverrides(Part):
         self._run_in_thread = run_in_thread
         self._launch = launch
         self._turn = asyncio.Lock()
-        self._ends_ns: dict[Intervention, int] = {}  # by the monotonic clock
+        self._ends_ns: dict[Intervention, int] = {}  # expiry times on the monotonic clock
         self._held = Interventions()
         self._crowded_out = 0
-        self.damage = ""  # why nobody knows what held before the start
+        self.damage = ""  # why the stored overrides could not be read at startup
 
     def open(self) -> None:
-        """Read what held before. Where that cannot be told, no control may be used until people say so."""
+        """Load the stored overrides.
+
+        If that fails, all commands are blocked until an operator releases all tags.
+        """
         try:
             self._hold(self._file.read())
         except StorageError as error:
@@ -99,39 +105,39 @@ class ManualOverrides(Part):
             _log.warning("people's interventions hold", extra={"tags": len(self._held)})
 
     def show(self) -> None:
-        """Put substituted values in place; again after each reload, for tags come and go."""
+        """Apply the overridden values to the hub. Call it after each reload, because tags may have changed."""
         self._hub.override(self._held.shown())
 
     def objection(self, target: str) -> str:
-        """Why nothing may be written to a tag now; empty where it may."""
+        """Return why writes to a tag are blocked now, or "" if they are not."""
         if self.damage:
-            why = f"it is not known whether {target} is inhibited ({self.damage})"
-            return f"{why}; `gateway release --all` ends this"
+            reason = f"it is not known whether {target} is inhibited ({self.damage})"
+            return f"{reason}; `gateway release --all` ends this"
         return self._held.objection(target)
 
     def of(self, tag: str) -> tuple[Intervention, ...]:
-        """What holds for one tag."""
+        """Return the active overrides of one tag."""
         return self._held.of(tag)
 
     def status(self) -> tuple[InterventionView, ...]:
-        """What people do to tags now."""
+        """Return the active overrides for the status."""
         return self.held().interventions
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the number of active overrides and its limit."""
         return (HELD.at(len(self._held), INTERVENTIONS_MAX, self._crowded_out),)
 
     def expire(self) -> None:
-        """Each second: let go of what has run out."""
+        """Release the overrides that have expired. Called every second."""
         now_ns = self._clock.monotonic_ns()
-        over = [one for one, end_ns in self._ends_ns.items() if end_ns <= now_ns]
+        over = [intervention for intervention, end_ns in self._ends_ns.items() if end_ns <= now_ns]
         if over and not self._turn.locked():
             self._launch("interventions end", self._end(over))
 
     # OperatorSource
 
     def held(self) -> InterventionList:
-        """All that hold."""
+        """Return all active overrides."""
         return InterventionList(interventions=tuple(map(self._view, self._held.all())))
 
     def execute(
@@ -141,28 +147,31 @@ class ManualOverrides(Part):
         done: Callable[[InterventionList], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """Calls back once it is on disk and holds; or says why not."""
+        """Process a request.
+
+        Call `done` once it is stored and in effect, or `refused` with a status and reason.
+        """
         self._launch("intervention", self._execute(request, done, refused))
 
     async def _execute(
         self,
         request: OverrideRequest,
         done: Callable[[InterventionList], None],
-        refused: Callable[[int, str], None],
+        on_rejected: Callable[[int, str], None],
     ) -> None:
         try:
             async with self._turn:
                 await (self._release(request) if request.action == "release" else self._do(request))
         except _No as no:
-            refused(no.code, str(no))
+            on_rejected(no.code, str(no))
         except StorageError as error:
-            refused(503, f"{error}; nothing was changed")
+            on_rejected(503, f"{error}; nothing was changed")
         except Exception:
-            refused(500, "it failed; the log of the gateway has the details")
+            on_rejected(500, "it failed; the log of the gateway has the details")
             raise
         else:
-            found = self._held.all() if request.tag == EVERY_TAG else self._held.of(request.tag)
-            done(InterventionList(interventions=tuple(map(self._view, found))))
+            active = self._held.all() if request.tag == EVERY_TAG else self._held.of(request.tag)
+            done(InterventionList(interventions=tuple(map(self._view, active))))
 
     async def _do(self, request: OverrideRequest) -> None:
         if self.damage:
@@ -177,80 +186,84 @@ class ManualOverrides(Part):
         new = Intervention(
             tag=request.tag,
             kind=kind,
-            value=_value(point, request.value) if request.value is not None else None,  # type: ignore[arg-type]  # no bytes
+            # `_value` never returns bytes
+            value=_value(point, request.value) if request.value is not None else None,  # type: ignore[arg-type]
             by=request.by,
             why=request.why,
             since_ns=now_ns,
             until_ns=None if request.for_ns is None else now_ns + request.for_ns,
         )
-        held = self._held.with_one(new)
-        if len(held) > INTERVENTIONS_MAX:
+        interventions = self._held.with_one(new)
+        if len(interventions) > INTERVENTIONS_MAX:
             self._crowded_out += 1
             raise _No(409, f"{INTERVENTIONS_MAX} interventions hold, more may not")
-        await self._change(held, [_line(new, new.kind.value, by=new.by, why=new.why, now_ns=now_ns)])
+        await self._change(interventions, [_line(new, new.kind.value, by=new.by, why=new.why, now_ns=now_ns)])
 
     async def _release(self, request: OverrideRequest) -> None:
-        gone = self._held.all() if request.tag == EVERY_TAG else self._held.of(request.tag)
-        if not gone and not (self.damage and request.tag == EVERY_TAG):
-            what = "nothing is held" if request.tag == EVERY_TAG else f"nobody holds {request.tag}"
-            raise _No(404, what)
-        await self._let_go(gone, by=request.by, why=request.why)
+        released = self._held.all() if request.tag == EVERY_TAG else self._held.of(request.tag)
+        if not released and not (self.damage and request.tag == EVERY_TAG):
+            reason = "nothing is held" if request.tag == EVERY_TAG else f"nobody holds {request.tag}"
+            raise _No(404, reason)
+        await self._let_go(released, by=request.by, why=request.why)
         if request.tag == EVERY_TAG:
             self.damage = ""
 
     async def _end(self, over: list[Intervention]) -> None:
         async with self._turn:
-            still = [one for one in over if one in self._held.of(one.tag)]
+            still = [intervention for intervention in over if intervention in self._held.of(intervention.tag)]
             if still:
                 await self._let_go(still, by=GATEWAY, why="its time is over")
 
     async def _let_go(
-        self, gone: tuple[Intervention, ...] | list[Intervention], *, by: str, why: str
+        self, released: tuple[Intervention, ...] | list[Intervention], *, by: str, why: str
     ) -> None:
         now_ns = self._clock.wall_ns()
-        lines = [_line(one, f"released from {one.kind.value}", by=by, why=why, now_ns=now_ns) for one in gone]
+        lines = [
+            _line(intervention, f"released from {intervention.kind.value}", by=by, why=why, now_ns=now_ns)
+            for intervention in released
+        ]
         if self.damage:
             time = rfc3339(now_ns) or str(now_ns)
-            did = "released from what was not known"
-            lines.append(InterventionLine(time=time, by=by, tag=EVERY_TAG, did=did, why=why))
-        await self._change(self._held.without(gone), lines)
+            action = "released from what was not known"
+            lines.append(InterventionLine(time=time, by=by, tag=EVERY_TAG, did=action, why=why))
+        await self._change(self._held.without(released), lines)
 
-    async def _change(self, held: Interventions, lines: list[InterventionLine]) -> None:
-        """First the audit, then the file, then the plant: what a crash cuts off did not happen."""
+    async def _change(self, interventions: Interventions, lines: list[InterventionLine]) -> None:
+        """Write the audit, then the file, then apply the change, so that no change takes effect unrecorded."""
         for line in lines:
             await self._run_in_thread(partial(self._audit.intervene, line))
         try:
-            await self._run_in_thread(partial(self._file.write, held))
+            await self._run_in_thread(partial(self._file.write, interventions))
         except StorageError:
             for line in lines:
                 undone = msgspec.structs.replace(line, did=f"not {line.did}: it could not be kept")
                 await self._run_in_thread(partial(self._audit.intervene, undone))
             raise
-        self._hold(held)
+        self._hold(interventions)
         self.show()
         for line in lines:
             _log.warning("people intervene", extra={"tag": line.tag, "did": line.did, "by": line.by})
 
-    def _hold(self, held: Interventions) -> None:
-        self._held = held
+    def _hold(self, interventions: Interventions) -> None:
+        self._held = interventions
         wall_ns, now_ns = self._clock.wall_ns(), self._clock.monotonic_ns()
-        known = self._ends_ns
+        previous_ends = self._ends_ns
         self._ends_ns = {
-            one: known.get(one, now_ns + one.until_ns - wall_ns)
-            for one in held.all()
-            if one.until_ns is not None
+            intervention: previous_ends.get(intervention, now_ns + intervention.until_ns - wall_ns)
+            for intervention in interventions.all()
+            if intervention.until_ns is not None
         }
 
-    def _view(self, one: Intervention) -> InterventionView:
+    def _view(self, intervention: Intervention) -> InterventionView:
         return InterventionView(
-            tag=one.tag,
-            kind=one.kind.value,
-            value=one.value,
-            by=one.by,
-            why=one.why,
-            since=moment(one.since_ns),
-            until=None if one.until_ns is None else moment(one.until_ns),
-            is_known=self._hub.image.point(*one.tag.split("/")) is not None,
+            tag=intervention.tag,
+            kind=intervention.kind.value,
+            value=intervention.value,
+            by=intervention.by,
+            why=intervention.why,
+            since=moment(intervention.since_ns),
+            until=None if intervention.until_ns is None else moment(intervention.until_ns),
+            is_known=self._hub.image.point(*intervention.tag.split("/")) is not None,
         )
 
 
@@ -264,13 +277,13 @@ def _value(point: Point, text: str) -> Value:
     return value
 
 
-def _line(one: Intervention, did: str, *, by: str, why: str, now_ns: int) -> InterventionLine:
+def _line(intervention: Intervention, did: str, *, by: str, why: str, now_ns: int) -> InterventionLine:
     return InterventionLine(
         time=rfc3339(now_ns) or str(now_ns),
         by=by,
-        tag=one.tag,
+        tag=intervention.tag,
         did=did,
-        value=one.value,
+        value=intervention.value,
         why=why,
-        until=None if one.until_ns is None else moment(one.until_ns),
+        until=None if intervention.until_ns is None else moment(intervention.until_ns),
     )

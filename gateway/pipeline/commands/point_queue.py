@@ -1,4 +1,4 @@
-"""Commands for one point go one at a time: set-points wait for their turn, what switches does not."""
+"""Runs the commands for each point one at a time. Set-points are queued; switching commands are not."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.command import Command, Outcome, RefusalCause
 from gateway.pipeline.commands.judgement import Objection, Queue, rejection
 
-IN_PROGRESS_MAX: Final = 64  # points with a command under way, without those of bridges
-# Limit (Commands): Commands that wait for one point.
-# Beyond: The command is refused.
-WAITING_MAX: Final = 16  # commands that wait for one point
+IN_PROGRESS_MAX: Final = 64  # points with a command in flight, excluding bridge commands
+# Limit (Commands): Commands queued for one point.
+# Beyond: The command is rejected.
+WAITING_MAX: Final = 16  # commands queued for one point
 
 RUNNING: Final = Bound(
     noun="command_running",
@@ -33,29 +33,30 @@ WAITING: Final = Bound(
 
 
 class CommandTurn(msgspec.Struct, eq=False):
-    """One command's place in the queue of its point."""
+    """A command's entry in the queue of its point."""
 
     command: Command
-    begun: asyncio.Future[Objection | None]  # None: it is its turn; else why that will never come
-    waits_for: str = ""  # the id of the command before it; "" where it began at once
-    is_carried: bool = False  # of a bridge, which takes no place from people
+    # resolves to None when the command may start, or to its rejection
+    begun: asyncio.Future[Objection | None]
+    waits_for: str = ""  # id of the preceding command; "" if it started immediately
+    is_carried: bool = False  # a bridge command, which does not count against `IN_PROGRESS_MAX`
 
     @property
     def has_begun(self) -> bool:
-        """Whether its turn has come: it may have been sent."""
+        """Whether the command has reached the head of the queue, and so may have been sent."""
         return self.begun.done() and self.begun.result() is None
 
 
 class PointQueues:
-    """The queues of all points. Owned by the event loop."""
+    """The command queues of all points. Used only from the event loop."""
 
     def __init__(self) -> None:
-        self._by_target: dict[str, list[CommandTurn]] = {}  # the first is under way, the others wait
+        self._by_target: dict[str, list[CommandTurn]] = {}  # the first entry is in flight, the others wait
         self._crowded_out = 0
         self._turned_away = 0
 
     def levels(self) -> tuple[Level, Level]:
-        """How many are under way, and how many wait."""
+        """Return the numbers of running and queued commands, with their limits."""
         waiting = sum(len(turns) - 1 for turns in self._by_target.values())
         return (
             RUNNING.at(self._under_way(), IN_PROGRESS_MAX, self._crowded_out),
@@ -63,7 +64,7 @@ class PointQueues:
         )
 
     def objection(self, command: Command, queue: Queue) -> Objection | None:
-        """Why a command may neither begin nor wait now."""
+        """Return a rejection if the command can neither start nor be queued now."""
         turns = self._by_target.get(command.target)
         if turns is None:
             return None
@@ -79,7 +80,7 @@ class PointQueues:
         return None
 
     def objection_to_crowd(self, command: Command) -> Objection | None:
-        """Whether commands for too many other points are under way."""
+        """Return a rejection if too many other points have commands in flight."""
         if command.target in self._by_target or self._under_way() < IN_PROGRESS_MAX:
             return None
         self._crowded_out += 1
@@ -87,36 +88,38 @@ class PointQueues:
         return rejection(reason, RefusalCause.CROWDED)
 
     def enter(self, command: Command, queue: Queue, *, is_carried: bool = False) -> CommandTurn:
-        """Take the next place; `objection` had none. `leave` is to be called for it, whatever happens."""
+        """Enqueue a command that has passed `objection`. The caller must always call `leave` afterwards."""
         turns = self._by_target.setdefault(command.target, [])
         if queue is Queue.LATEST:
             reason = f"overtaken by the newer command {command.id} before it was sent"
             for waiting in turns[1:]:
                 waiting.begun.set_result(rejection(reason, RefusalCause.OVERTAKEN))
             del turns[1:]
-        turn = CommandTurn(command, asyncio.get_running_loop().create_future(), is_carried=is_carried)
+        entry = CommandTurn(command, asyncio.get_running_loop().create_future(), is_carried=is_carried)
         if turns:
-            turn.waits_for = turns[-1].command.id
+            entry.waits_for = turns[-1].command.id
         else:
-            turn.begun.set_result(None)
-        turns.append(turn)
-        return turn
+            entry.begun.set_result(None)
+        turns.append(entry)
+        return entry
 
-    async def wait(self, turn: CommandTurn, *, within_ns: int) -> Objection | None:
-        """Until it is its turn; else why it never will be."""
-        await asyncio.wait([turn.begun], timeout=max(within_ns, 0) / 1e9)
-        if turn.begun.done():
-            return turn.begun.result()
-        reason = f"its time ran out while it waited: {_busy(self._by_target[turn.command.target])}"
+    async def wait(self, entry: CommandTurn, *, within_ns: int) -> Objection | None:
+        """Wait for the command's turn and return None, or return a rejection if it is superseded or times
+        out.
+        """
+        await asyncio.wait([entry.begun], timeout=max(within_ns, 0) / 1e9)
+        if entry.begun.done():
+            return entry.begun.result()
+        reason = f"its time ran out while it waited: {_busy(self._by_target[entry.command.target])}"
         return Objection(Outcome.EXPIRED, reason, RefusalCause.BUSY)
 
-    def leave(self, turn: CommandTurn) -> None:
-        """It is over: the next one's turn has come."""
-        target = turn.command.target
+    def leave(self, entry: CommandTurn) -> None:
+        """Remove a command from its queue and let the next one start."""
+        target = entry.command.target
         turns = self._by_target.get(target, [])
-        if turn not in turns:
-            return  # it was overtaken
-        turns.remove(turn)
+        if entry not in turns:
+            return  # a newer command has superseded it
+        turns.remove(entry)
         if not turns:
             del self._by_target[target]
         elif not turns[0].begun.done():

@@ -1,4 +1,4 @@
-"""Points selected before they are operated: one selection each, its issuer's alone, for a limited time."""
+"""Select-before-operate: a point has at most one selection, exclusive to its issuer and limited in time."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from gateway.pipeline.commands.judgement import Objection, rejection
 
 log = logging.getLogger("gateway.flow.selections")
 
-SELECTION_NS: Final = 30_000_000_000  # then it is cancelled; devices have shorter limits of their own
+SELECTION_NS: Final = 30_000_000_000  # selection timeout; devices have shorter timeouts of their own
 # Limit (Commands): Points that are selected at the same time.
-# Beyond: The selection is refused.
+# Beyond: The selection is rejected.
 SELECTIONS_MAX: Final = 64  # points selected at once
-CANCEL_S: Final = 5.0  # for a device to confirm that it forgot a selection
+CANCEL_S: Final = 5.0  # timeout for a device to confirm a cancellation
 
 SELECTED: Final = Bound(
     noun="command_selected",
@@ -36,16 +36,19 @@ Note: TypeAlias = Callable[[Command, CommandResult, str], Awaitable[None]]
 
 
 class OpenSelection(msgspec.Struct, eq=False):
-    """One selection, from the question to its use, its cancellation or its end."""
+    """A selection, from its request until it is used, is cancelled or expires."""
 
-    command: Command  # as a command would be: who, which point, which value
+    command: Command  # the issuer, point and value that were selected
     route: CommandTarget
     over: asyncio.Future[None]
     until_ns: int = 0  # monotonic
 
 
 class Selections:
-    """Those of all points, behind the gatekeeper, which judges first. Owned by the event loop."""
+    """The open selections of all points.
+
+    The gatekeeper validates requests first. Used only from the event loop.
+    """
 
     def __init__(self, *, clock: Clock, note: Note) -> None:
         """`note(command, result, step)` writes a line to the audit file; it raises `StorageError`."""
@@ -55,11 +58,11 @@ class Selections:
         self._crowded_out = 0
 
     def level(self) -> Level:
-        """How many there are."""
+        """Return the number of open selections and its limit."""
         return SELECTED.at(len(self._by_target), SELECTIONS_MAX, self._crowded_out)
 
     def objection(self, command: Command) -> Objection | None:
-        """Why a command or a selection cannot be, as the points are selected now."""
+        """Return a rejection if a command or selection conflicts with the current selections."""
         selected = self._by_target.get(command.target)
         if selected is None:
             if not command.selection:
@@ -77,16 +80,16 @@ class Selections:
         return None
 
     def is_full(self) -> bool:
-        """Whether one more would be too many; that it was asked for is counted."""
+        """Return whether the selection limit is reached, and count a rejection if it is."""
         if len(self._by_target) < SELECTIONS_MAX:
             return False
         self._crowded_out += 1
         return True
 
     async def select(self, command: Command, route: CommandTarget) -> CommandResult:
-        """Write down that it is asked for, and have the device select. `command` is judged already.
+        """Audit the request and select the point on the device. `command` has already been validated.
 
-        A route whose driver cannot select accepts: the checks and the reservation alone are the selection.
+        If the driver does not support selection, the checks and the local reservation serve as the selection.
         """
         selected = OpenSelection(command, route, asyncio.get_running_loop().create_future())
         self._by_target[command.target] = selected
@@ -94,7 +97,7 @@ class Selections:
         try:
             result = await self._ask(selected)
             selected.until_ns = self._clock.monotonic_ns() + SELECTION_NS
-        finally:  # a device that selected for a caller who has gone forgets it by its own limit
+        finally:  # if the caller is cancelled, the device's own timeout clears its selection
             if result.outcome is not Outcome.ACCEPTED:
                 self._end(selected)
         return result
@@ -123,7 +126,7 @@ class Selections:
         return msgspec.structs.replace(result, id=command.id)
 
     def take(self, command: Command) -> OpenSelection | None:
-        """The selection that `command` uses up; None where it names none. `objection` had none."""
+        """Consume and return the selection that `command` names, or None. It must have passed `objection`."""
         if not command.selection:
             return None
         selected = self._by_target[command.target]
@@ -131,7 +134,7 @@ class Selections:
         return selected
 
     async def watch(self, selection: str) -> None:
-        """Until it is used or cancelled; cancels it when its time runs out."""
+        """Wait until a selection is used or cancelled, and cancel it on timeout."""
         selected = self._find(selection)
         if selected is None:
             return
@@ -141,13 +144,13 @@ class Selections:
             await self.give_up(selected, f"not operated within {SELECTION_NS / 1e9:g} s")
 
     async def cancel(self, selection: str) -> None:
-        """As its issuer wants it; one that is not there any more is no fault."""
+        """Cancel a selection at its issuer's request. An unknown selection is ignored."""
         selected = self._find(selection)
         if selected is not None:
             await self.give_up(selected, "cancelled by its issuer")
 
     async def give_up(self, selected: OpenSelection, reason: str) -> None:
-        """End it here and at the device."""
+        """Cancel a selection locally and on the device, and audit that."""
         self._end(selected)
         await self._forget_at_device(selected)
         command = selected.command
@@ -161,7 +164,7 @@ class Selections:
         try:
             async with asyncio.timeout(CANCEL_S):
                 await route.cancel(command.id)
-        except Exception:  # its own time limit ends it
+        except Exception:  # the device's own timeout will end the selection
             log.exception("a selection is not cancelled at its device", extra={"target": command.target})
 
     async def _write_down(self, command: Command, result: CommandResult, step: str) -> None:
@@ -174,8 +177,12 @@ class Selections:
             )
 
     def _find(self, selection: str) -> OpenSelection | None:
-        found = (one for one in self._by_target.values() if one.command.id == selection and one.until_ns)
-        return next(found, None)
+        matches = (
+            selected
+            for selected in self._by_target.values()
+            if selected.command.id == selection and selected.until_ns
+        )
+        return next(matches, None)
 
     def _end(self, selected: OpenSelection) -> None:
         if self._by_target.get(selected.command.target) is selected:

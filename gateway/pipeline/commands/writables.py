@@ -1,4 +1,4 @@
-"""What may be written to each point of a configuration."""
+"""The write permissions and limits of each point in a configuration."""
 
 from __future__ import annotations
 
@@ -13,27 +13,31 @@ from gateway.pipeline.commands.judgement import Queue, Writable
 
 
 class Writables(Mapping[str, Writable]):
-    """By device/tag. Each is worked out when a command asks for it: few of many points ever get one."""
+    """Maps device/tag to its `Writable`. Entries are built lazily, because few points ever receive a command."""
 
     def __init__(self, site: Site, layouts: Sequence[Layout]) -> None:
         self._devices: Final = site.devices
         self._layouts: Final = layouts
         self._index: Final = LayoutIndex(layouts)
-        exposed = (one for rule in site.expose for one in rule.points)
-        self._switched: Final = {one.point.name for one in exposed if one.model.write and one.model.is_switch}
-        self._known: Final[dict[str, Writable]] = {}  # those that were asked for
+        exposed = (exposed_point for rule in site.expose for exposed_point in rule.points)
+        self._switched: Final = {
+            exposed_point.point.name
+            for exposed_point in exposed
+            if exposed_point.model.write and exposed_point.model.is_switch
+        }
+        self._known: Final[dict[str, Writable]] = {}  # cache of the entries built so far
 
     def __getitem__(self, name: str) -> Writable:
-        found = self._known.get(name)
-        if found is None:
-            found = self._known[name] = self._worked_out(name)
-        return found
+        writable = self._known.get(name)
+        if writable is None:
+            writable = self._known[name] = self._worked_out(name)
+        return writable
 
     def _worked_out(self, name: str) -> Writable:
-        place = self._index.named(name)
-        if place is None:
+        location = self._index.named(name)
+        if location is None:
             raise KeyError(name)
-        layout, column = place
+        layout, column = location
         point = layout.points[column]
         model = self._devices[layout.device].tags[point.tag].model
         write = model.write

@@ -1,4 +1,4 @@
-"""How much of its data budget an uplink has used, and whether the rest will last."""
+"""Tracks how much of its data budget an uplink has used, and whether the rest will last."""
 
 from __future__ import annotations
 
@@ -13,48 +13,49 @@ from gateway.config.slow_lines import Budget
 from gateway.core.clock import NS_PER_S
 from gateway.pipeline.delivery.sparing import Sparing
 
-AHEAD: Final = 0.03  # of a budget: so much more than its share of the time may be used before rules spare it
+AHEAD: Final = 0.03  # share of the budget by which usage may run ahead of time before throttling starts
 ALARM_AT: Final = 0.8
-PAST_SHARE: Final = 0.1  # of a budget, for what was held back in the one before
+PAST_SHARE: Final = 0.1  # share of the budget for data held back in the previous period
 
 
 class BudgetUse(msgspec.Struct, kw_only=True):
-    """As it is kept over restarts. Times are of the wall clock."""
+    """The persisted usage of one budget period. Times are wall clock."""
 
     begin_ns: int = 0
     end_ns: int = 0
     used: int = 0  # bytes
-    carried: int = 0  # bytes left from the budget before
-    is_held_back: bool = False  # something was, in this one
-    keep_one_of: int = 1  # what was held back in the one before is sent so much thinner
+    carried: int = 0  # bytes carried over from the previous period
+    is_held_back: bool = False  # whether data was held back in this period
+    keep_one_of: int = 1  # send one in this many records held back in the previous period
 
 
 class BudgetMeter:
-    """Of one uplink."""
+    """Meters the data budget of one uplink."""
 
     def __init__(self, budget: Budget, zone: tzinfo, use: BudgetUse | None = None) -> None:
-        """`use`: what was known before a restart."""
+        """`use` is the usage saved before a restart."""
         self.budget: Final = budget
         self.use = use or BudgetUse()
         self._zone: Final = zone
         self._is_sparing = False
-        self._is_fitted = False  # whether `use` is of the months or days of this budget
+        self._is_fitted = False  # whether `use` has been aligned to this budget's months or days
 
     @property
     def limit(self) -> int:
-        """Bytes of this month or day."""
+        """The bytes allowed in the current month or day, including any carry-over."""
         return self.budget.size_bytes + self.use.carried
 
     def add(self, size_bytes: int, wall_ns: int, *, is_sure: bool = True) -> bool:
-        """So much was used since the last call. Whether a new budget began.
+        """Add the bytes used since the last call. Return whether a new period has started.
 
-        `is_sure`: the clock is synchronised. Before that it may say a time that was years ago.
+        `is_sure` means that the clock is synchronised. Until then it may be years behind.
         """
         if not self._is_fitted and is_sure:
             self._fit(wall_ns)
         use = self.use
         is_new = wall_ns >= use.end_ns
-        if is_new or (is_sure and wall_ns < use.begin_ns - 86_400 * NS_PER_S):  # else it was set back a bit
+        # ignore small backward clock steps
+        if is_new or (is_sure and wall_ns < use.begin_ns - 86_400 * NS_PER_S):
             left = max(0, self.limit - use.used) if self.budget.carry_over and is_new and use.end_ns else 0
             begin_ns, end_ns = bounds_ns(self.budget, wall_ns, self._zone)
             self.use = use = BudgetUse(
@@ -67,7 +68,7 @@ class BudgetMeter:
         return is_new
 
     def _fit(self, wall_ns: int) -> None:
-        """What was used under another budget counts for the part of it that is in this one."""
+        """Convert usage recorded under a different budget period, in proportion to the overlap."""
         self._is_fitted = True
         use, (begin_ns, end_ns) = self.use, bounds_ns(self.budget, wall_ns, self._zone)
         if not use.begin_ns < wall_ns < use.end_ns or (use.begin_ns, use.end_ns) == (begin_ns, end_ns):
@@ -76,7 +77,7 @@ class BudgetMeter:
         self.use = BudgetUse(begin_ns=begin_ns, end_ns=end_ns, used=int(use.used * share))
 
     def sparing(self, wall_ns: int) -> Sparing:
-        """What the rest of the budget allows."""
+        """Return the throttling level that the remaining budget requires."""
         use, limit = self.use, self.limit
         if use.used >= limit:
             return Sparing.ALL_BUT_ALARMS
@@ -87,15 +88,17 @@ class BudgetMeter:
 
     @property
     def is_short(self) -> bool:
-        """Whether people should know."""
+        """Whether usage has reached the alarm threshold."""
         return self.use.used >= ALARM_AT * self.limit
 
     def thin(self, held_back_bytes: float) -> None:
-        """So much was held back in the budget before: it gets a tenth of this one at most."""
+        """Set the downsampling of the previous period's held-back data so that it uses at most a tenth of the
+        budget.
+        """
         self.use.keep_one_of = max(1, math.ceil(held_back_bytes / (self.budget.size_bytes * PAST_SHARE)))
 
     def closed(self, wall_ns: int) -> frozenset[str]:
-        """Classes of traffic that wait for their hours."""
+        """Return the traffic classes that are outside their permitted hours."""
         if not self.budget.hours:
             return frozenset()
         now = datetime.fromtimestamp(wall_ns // NS_PER_S, self._zone)
@@ -104,19 +107,19 @@ class BudgetMeter:
 
 
 def bounds_ns(budget: Budget, wall_ns: int, zone: tzinfo) -> tuple[int, int]:
-    """When the budget of a moment begins and ends: at midnight, by the clock on the site's wall."""
+    """Return the start and end of the budget period that contains `wall_ns`, at midnight in the site's zone."""
     today = datetime.fromtimestamp(wall_ns // NS_PER_S, zone).date()
     if budget.day is not None:
         return _midnight_ns(today, zone), _midnight_ns(today + timedelta(days=1), zone)
-    begin = _start_in(today, budget.starts_on)
-    if begin > today:
-        begin = _start_in(today.replace(day=1) - timedelta(days=1), budget.starts_on)
-    end = _start_in(begin.replace(day=1) + timedelta(days=32), budget.starts_on)
-    return _midnight_ns(begin, zone), _midnight_ns(end, zone)
+    start = _start_in(today, budget.starts_on)
+    if start > today:
+        start = _start_in(today.replace(day=1) - timedelta(days=1), budget.starts_on)
+    end = _start_in(start.replace(day=1) + timedelta(days=32), budget.starts_on)
+    return _midnight_ns(start, zone), _midnight_ns(end, zone)
 
 
 def _start_in(month: date, day: int) -> date:
-    """In a shorter month its last day."""
+    """Return the given day of the month, or the last day if the month is shorter."""
     return month.replace(day=min(day, calendar.monthrange(month.year, month.month)[1]))
 
 

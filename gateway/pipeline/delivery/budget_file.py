@@ -1,4 +1,4 @@
-"""What uplinks have used of their budgets, over restarts."""
+"""Persists the uplinks' data budget usage across restarts."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ FILE: Final = "budgets"
 
 
 class BudgetFile:
-    """Every method blocks."""
+    """The file that stores budget usage. Every method blocks."""
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
         self._file: Final = WholeFile(filesystem, state / FILE)
 
     def read(self) -> dict[str, BudgetUse]:
-        """By uplink. Raises `StorageError` where it is damaged."""
+        """Return the usage by uplink name. Raises `StorageError` if the file is corrupt."""
         return self._file.read_json(dict[str, BudgetUse], default={})
 
     def write(self, uses: Mapping[str, BudgetUse]) -> None:
-        """Durable once it returns. Raises `StorageError`."""
+        """Store the usage durably. Raises `StorageError`."""
         self._file.write(msgspec.json.encode(uses))

@@ -1,4 +1,7 @@
-"""The budgets of all uplinks: counted each second, kept each minute, with an alarm in time."""
+"""The data budgets of all uplinks.
+
+Usage is counted every second, saved every minute, and alarmed before it runs out.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +31,12 @@ from gateway.pipeline.views.source import BudgetStatus
 
 _log = logging.getLogger("gateway.uplink")
 
-SAVE_EVERY_NS: Final = 60_000_000_000  # what a power cut forgets at most
-MESSAGE_BYTES: Final = 500.0  # of a rule that has sent nothing since the start
+SAVE_EVERY_NS: Final = 60_000_000_000  # at most this much usage history is lost in a power cut
+MESSAGE_BYTES: Final = 500.0  # assumed message size of a rule that has sent nothing since startup
 
 
 class Budgets:
-    """By uplink; those without a budget cost nothing."""
+    """The budget meters by uplink name. An uplink without a budget has no overhead."""
 
     def __init__(
         self,
@@ -52,21 +55,21 @@ class Budgets:
         self._launch: Final = launch
         self._alarms: Final = alarms
         self._meters: dict[str, BudgetMeter] = {}
-        self._counted: dict[str, int] = {}  # bytes of each uplink when last looked
-        self._known: dict[str, BudgetUse] | None = None  # None: not read yet
+        self._counted: dict[str, int] = {}  # each uplink's byte counter at the last check
+        self._known: dict[str, BudgetUse] | None = None  # saved usage; None until the file is read
         self._short: set[str] = set()
-        self._next_ns = 0  # to save, and to tell alarms again
+        self._next_ns = 0  # next time to save and to report the alarms again
 
     async def set_site(self, site: Site) -> None:
-        """These are the budgets from now on. What was used of them stays."""
-        budgets = {name: one.model.data_budget for name, one in site.uplinks.items()}
+        """Apply the site's budgets, keeping the usage so far."""
+        budgets = {name: uplink.model.data_budget for name, uplink in site.uplinks.items()}
         if self._known is None and any(budgets.values()):
             await self._run_in_thread(self._read)
-        known = self._uses()
+        uses = self._uses()
         if self._known is not None:
-            self._known = known  # also of those whose budget is taken away: it may come back
+            self._known = uses  # keep the usage of removed budgets too, as they may be restored
         self._meters = {
-            name: BudgetMeter(budget, zone_of(site.time_zone), known.get(name))
+            name: BudgetMeter(budget, zone_of(site.time_zone), uses.get(name))
             for name, budget in budgets.items()
             if budget is not None
         }
@@ -85,9 +88,9 @@ class Budgets:
     def look(
         self, name: str, report: UplinkReport, outboxes: Sequence[Outbox]
     ) -> tuple[Sparing, Collection[str]]:
-        """Each second: how much the uplink has to spare, and which classes of traffic wait for their hours.
+        """Update an uplink's usage. Return its throttling level and the traffic classes outside their hours.
 
-        `outboxes`: all but those of alarms.
+        Called every second. `outboxes` excludes the alarm outboxes.
         """
         meter = self._meters.get(name)
         if meter is None:
@@ -107,7 +110,7 @@ class Budgets:
 
     @staticmethod
     def _thin(use: BudgetUse, outboxes: Iterable[Outbox]) -> None:
-        """Have what was held back sent thinner, until it is through."""
+        """Downsample the held-back backlog until it has been sent."""
         if use.keep_one_of == 1:
             return
         for box in outboxes:
@@ -119,7 +122,9 @@ class Budgets:
             use.keep_one_of = 1
 
     def each_second(self) -> None:
-        """Save what was used, and say again what is short: alarms may be new since a reload."""
+        """Once a minute, save the usage and report the alarms again, as a reload may have replaced the
+        alarms.
+        """
         now_ns = self._clock.monotonic_ns()
         if not self._meters or now_ns < self._next_ns:
             return
@@ -129,7 +134,7 @@ class Budgets:
         self._launch("save budgets", self.save())
 
     async def save(self) -> None:
-        """Also at the end."""
+        """Save the usage of all budgets. Also called at shutdown."""
         if self._meters:
             as_now = {name: msgspec.structs.replace(use) for name, use in self._uses().items()}
             await self._run_in_thread(partial(self._write, as_now))
@@ -140,7 +145,7 @@ class Budgets:
         except StorageError as error:
             _log.error("what uplinks used of their budgets is not kept", extra={"reason": str(error)})
 
-    # What is said of them
+    # Reporting
 
     def _tell(self, name: str, meter: BudgetMeter) -> None:
         if meter.is_short and name not in self._short:
@@ -153,11 +158,11 @@ class Budgets:
         alarms = self._alarms()
         if alarms is not None:
             text = f"more than {ALARM_AT:.0%} of the data budget is used"
-            fault = Fault(code="budget", text=text, priority=AlarmPriority.HIGH)
-            alarms.report(uplink_source(name), [fault] if meter.is_short else [])
+            alarm = Fault(code="budget", text=text, priority=AlarmPriority.HIGH)
+            alarms.report(uplink_source(name), [alarm] if meter.is_short else [])
 
     def warnings(self) -> list[str]:
-        """For `/healthz`."""
+        """Return a `/healthz` warning for each budget that is nearly used up."""
         return [
             f"uplink {name} has used {_said(self._meters[name])}"
             for name in self._meters
@@ -165,7 +170,7 @@ class Budgets:
         ]
 
     def status(self, name: str) -> BudgetStatus | None:
-        """None for an uplink without a budget."""
+        """Return an uplink's budget status, or None if it has no budget."""
         meter = self._meters.get(name)
         if meter is None:
             return None
@@ -175,7 +180,7 @@ class Budgets:
 
 
 def _waiting_bytes(box: Outbox) -> float:
-    """What waits in an outbox, as messages, about."""
+    """Estimate the size of an outbox's backlog, in message bytes."""
     records = min(box.backlog, box.offered - box.sent) if box.offered > box.sent else box.backlog
     return records * (box.sent_bytes / box.sent if box.sent_bytes else MESSAGE_BYTES)
 

@@ -1,4 +1,4 @@
-"""What calculated tags know, over a restart: read at the start, written each minute and at the end."""
+"""Persists the state of calculated tags. It is read at startup, and written every minute and at shutdown."""
 
 from __future__ import annotations
 
@@ -15,18 +15,16 @@ from gateway.core.tasks import Launch, RunInThread
 from gateway.pipeline.flow.counters import Count, CounterFile
 
 _log = logging.getLogger("gateway.counters")
-SAVE_EVERY_NS: Final = (
-    60_000_000_000  # what a power cut takes from a counter at most; a memory card lives by it
-)
+SAVE_EVERY_NS: Final = 60_000_000_000  # the most that a power cut loses of a counter; limits memory card wear
 AT_ONCE_NS: Final = 2_000_000
-LEISURE: Final = 4  # times as long as it worked
-SELDOM: Final = 1000  # times as long as it worked: 100,000 tags over time are written each 10 minutes
-MANY: Final = 50  # counts, of which those of tags over time are each of hundreds
+LEISURE: Final = 4  # pause for this multiple of the time spent working
+SELDOM: Final = 1000  # save interval as a multiple of the work time: 10 minutes for 100,000 windowed tags
+MANY: Final = 50  # counts above which memory is released after a save; windowed tags have large ones
 Counts: TypeAlias = Callable[[], Iterable[Count]]
 
 
 class CounterKeeper:
-    """Costs nothing where no tag counts."""
+    """Loads and periodically saves the counters of calculated tags. It has no overhead if there are none."""
 
     def __init__(
         self,
@@ -40,16 +38,16 @@ class CounterKeeper:
         self._clock = clock
         self._run_in_thread = run_in_thread
         self._launch = launch
-        self._saved = hash(())  # of what was written last: with tags over time it is much
+        self._saved = hash(())  # hash of the last saved counts, which can be too large to keep
         self._is_closed = False
-        self._is_failing = False  # that is logged once
+        self._is_failing = False  # so that a write failure is logged only once
         self._is_saving = False
         self._is_urgent = False
         self._interval_ns = SAVE_EVERY_NS  # longer if saving takes much work
         self._next_ns = clock.monotonic_ns() + SAVE_EVERY_NS
 
     def read(self) -> tuple[Count, ...]:
-        """What counters said before; nothing, and an error in the log, where that is not known any more."""
+        """Return the saved counts. If they cannot be read, log an error and return none."""
         try:
             counts = self._file.read()
         except StorageError as error:
@@ -66,7 +64,7 @@ class CounterKeeper:
         self._is_urgent |= period_ns > self._interval_ns
 
     def maintain(self, counts: Counts) -> None:
-        """Each second."""
+        """Start a background save if one is due. Called every second."""
         now_ns = self._clock.monotonic_ns()
         if (self._is_urgent or now_ns >= self._next_ns) and not self._is_saving:
             self._is_saving, self._is_urgent = True, False
@@ -74,7 +72,7 @@ class CounterKeeper:
             self._launch("save counters", self._save_in_background(counts))
 
     async def close(self, counts: Counts) -> None:
-        """At the end, once nothing is read any more."""
+        """Save the counts a last time at shutdown, after polling has stopped."""
         self._is_closed = True
         last = tuple(counts())
         if hash(last) != self._saved:
@@ -87,10 +85,13 @@ class CounterKeeper:
             self._is_saving = False
 
     async def _save_at_leisure(self, counts: Iterator[Count]) -> None:
-        """Of 100,000 tags over time, each knows what to say after a second of work: others go first."""
-        found, began_ns, worked_ns = list[Count](), self._clock.monotonic_ns(), 0
-        for one in counts:
-            found.append(one)
+        """Collect the counts in short slices and save them.
+
+        For 100,000 windowed tags this takes about a second.
+        """
+        collected, began_ns, worked_ns = list[Count](), self._clock.monotonic_ns(), 0
+        for count in counts:
+            collected.append(count)
             took_ns = self._clock.monotonic_ns() - began_ns
             if took_ns > AT_ONCE_NS:
                 worked_ns += took_ns
@@ -98,8 +99,8 @@ class CounterKeeper:
                 began_ns = self._clock.monotonic_ns()
         self._next_ns = max(self._next_ns, began_ns + SELDOM * worked_ns)
         self._interval_ns = max(SAVE_EVERY_NS, SELDOM * worked_ns)
-        saved = tuple(found)
-        if hash(saved) != self._saved and not self._is_closed:  # else what is written is newer
+        saved = tuple(collected)
+        if hash(saved) != self._saved and not self._is_closed:  # after `close`, the file holds newer counts
             await self._save(saved)
 
     async def _save(self, counts: tuple[Count, ...]) -> None:
@@ -110,7 +111,7 @@ class CounterKeeper:
             self._file.write(counts)
             self._saved, self._is_failing = hash(counts), False
             if len(counts) > MANY:
-                give_back()  # the text of all of them took megabytes, and is not needed for minutes
+                give_back()  # encoding used megabytes that are not needed for minutes
         except StorageError as error:
             if not self._is_failing:
                 _log.error("calculated counters are not kept for a restart", extra={"reason": str(error)})

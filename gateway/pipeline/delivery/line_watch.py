@@ -1,4 +1,4 @@
-"""What is known of the line of each uplink: its state, what it carries, and what there is to send."""
+"""Monitors each uplink's network link: its state, its throughput and the demand on it."""
 
 from __future__ import annotations
 
@@ -16,44 +16,44 @@ from gateway.pipeline.flow.uplink import UplinkReport
 from gateway.pipeline.views.lines import LineInterval, LineView
 from gateway.pipeline.views.source import BudgetStatus
 
-NEED_S: Final = 30.0  # over which what there is to send is smoothed
-FULL_SHARE: Final = 0.5  # of that time, from which on a line counts as full
+NEED_S: Final = 30.0  # smoothing window for the demand
+FULL_SHARE: Final = 0.5  # share of that window above which a link counts as saturated
 PAST_EVERY_NS: Final = 300_000_000_000
-PAST_MAX: Final = 288  # a day
+PAST_MAX: Final = 288  # one day of history
 
 
 class PastLine(msgspec.Struct, frozen=True):
-    """Five minutes of a line."""
+    """A five-minute interval in a network link's history."""
 
     until_ns: int  # wall clock
-    state: LineState  # the worst
-    carries: float  # bytes a second, the last known
-    need: float  # the most
-    sent: float  # bytes a second
+    state: LineState  # worst state in the interval
+    carries: float  # last known throughput, in bytes per second
+    need: float  # peak demand, in bytes per second
+    sent: float  # mean bytes per second sent
 
 
 class LineWatch:
-    """Of one uplink. `look` is called each second."""
+    """Monitors the network link of one uplink. `look` is called every second."""
 
     def __init__(self, clock: Clock) -> None:
         self.state = LineState.OFFLINE
-        self.carries = 0.0  # bytes a second; 0: not known
+        self.carries = 0.0  # throughput in bytes per second; 0 if unknown
         self.is_exact = False
-        self.need = 0.0  # bytes a second of new values
+        self.need = 0.0  # demand from new values, in bytes per second
         self.past: Final[deque[PastLine]] = deque(maxlen=PAST_MAX)
         self._clock: Final = clock
         self._judge: Final = LineJudge()
         self._offered: dict[Outbox, int] = {}
-        self._full = 0.0  # share of the last half minute in which the line was full
+        self._full = 0.0  # share of the last 30 seconds in which the link was saturated
         self._full_ns = 0
         self._looked_ns = 0
-        self._looked_s = 0.0  # at most `NEED_S`
+        self._looked_s = 0.0  # time observed so far, at most `NEED_S`
         self._worst, self._need_most = LineState.GOOD, 0.0
         self._past_ns: int | None = None
         self._past_sent = 0
 
     def look(self, report: UplinkReport, outboxes: Iterable[Outbox]) -> None:
-        """See how it is now."""
+        """Update the measurements, state and history from the uplink's report."""
         now_ns = self._clock.monotonic_ns()
         self._measure(outboxes, report.line_full_ns, now_ns)
         self.carries, self.is_exact = report.carries, report.is_carries_exact
@@ -68,7 +68,7 @@ class LineWatch:
         self._remember(report, now_ns)
 
     def _measure(self, outboxes: Iterable[Outbox], full_ns: int, now_ns: int) -> None:
-        """How full it was, and new records, each as large as those of its rule are on average."""
+        """Update the smoothed saturation and demand. New records are assumed to have their rule's mean size."""
         before, self._offered = self._offered, {}
         size = 0.0
         for box in outboxes:
@@ -94,14 +94,14 @@ class LineWatch:
         took_ns = now_ns - self._past_ns
         if took_ns >= PAST_EVERY_NS:
             sent = max(0, report.bytes_sent - self._past_sent) * 1e9 / took_ns
-            said = PastLine(self._clock.wall_ns(), self._worst, self.carries, self._need_most, sent)
-            self.past.append(said)
+            interval = PastLine(self._clock.wall_ns(), self._worst, self.carries, self._need_most, sent)
+            self.past.append(interval)
             self._past_ns, self._past_sent = now_ns, report.bytes_sent
             self._worst, self._need_most = self.state, self.need
 
 
 def line_view(name: str, line: LineWatch, *, budget: BudgetStatus | None, sends_less: str) -> LineView:
-    """In the words of the API."""
+    """Convert a link's measurements to the API's `LineView`."""
     return LineView(
         name=name,
         line=line.state.value,
@@ -113,33 +113,33 @@ def line_view(name: str, line: LineWatch, *, budget: BudgetStatus | None, sends_
         past=tuple(
             [
                 LineInterval(
-                    until=rfc3339(one.until_ns),
-                    line=one.state.value,
-                    carries=round(one.carries, 1) or None,
-                    need=round(one.need, 1),
-                    sent=round(one.sent, 1),
+                    until=rfc3339(interval.until_ns),
+                    line=interval.state.value,
+                    carries=round(interval.carries, 1) or None,
+                    need=round(interval.need, 1),
+                    sent=round(interval.sent, 1),
                 )
-                for one in line.past
+                for interval in line.past
             ]
         ),
     )
 
 
 class LineWatches:
-    """Of all uplinks, by name. One that is started anew keeps its past."""
+    """The link monitors of all uplinks, by name. A restarted uplink keeps its history."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock: Final = clock
         self._known: Final[dict[str, LineWatch]] = {}
 
     def of(self, name: str) -> LineWatch:
-        """The one of an uplink."""
-        found = self._known.get(name)
-        if found is None:
-            found = self._known[name] = LineWatch(self._clock)
-        return found
+        """Return an uplink's monitor, creating it if necessary."""
+        watch = self._known.get(name)
+        if watch is None:
+            watch = self._known[name] = LineWatch(self._clock)
+        return watch
 
     def keep(self, names: Collection[str]) -> None:
-        """Forget all others."""
+        """Discard the monitors of all uplinks that are not in `names`."""
         for name in self._known.keys() - set(names):
             del self._known[name]

@@ -1,7 +1,8 @@
-"""The refused messages of one uplink: stored on disk, retried, and delivered once they are accepted.
+"""The messages that an uplink's receiver rejected. They are stored on disk and retried until accepted.
 
-A refused message leaves the journal for a file of its own, so that it holds up no other topic. Its record is
-acknowledged only when that file is synced: after a crash a message may be sent twice, but none is lost.
+A rejected message moves from the journal to a separate file, so that it does not block other topics. Its
+record is acknowledged only when that file is synced: after a crash a message may be sent twice, but none is
+lost.
 """
 
 from __future__ import annotations
@@ -33,11 +34,11 @@ _log = logging.getLogger("gateway.uplink")
 
 T = TypeVar("T")
 
-# Limit (MQTT): Refused messages of one uplink that are not on disk yet.
+# Limit (MQTT): Rejected messages of one uplink that are not on disk yet.
 # Beyond: The uplink pauses until they are; values wait in the journal.
 UNSAVED_MAX: Final = 5_000
 READY_MAX: Final = 512  # messages that are read ahead
-SAVE_DELAY_S: Final = 0.2  # between two transactions that only write
+SAVE_DELAY_S: Final = 0.2  # delay between two write-only transactions
 SAVE_TIME_NS: Final = 60 * NS_PER_S
 ORPHAN_ADVICE: Final = "send its refused messages through another uplink with `resend --via`, or discard them"
 
@@ -53,7 +54,7 @@ REFUSED: Final = Bound(
 
 
 class RefusedMessages:
-    """Implements `RefusedStore`. It outlives a restart of its uplink."""
+    """The store of one uplink's rejected messages. Implements `RefusedStore` and outlives uplink restarts."""
 
     def __init__(
         self,
@@ -81,26 +82,27 @@ class RefusedMessages:
         self._wake: Callable[[], None] = lambda: None
         self._buffers: Mapping[Outbox, RefusedBuffer] = {}
         self._file: RefusedFile | None = None
-        self._lock: Final = asyncio.Lock()  # of the file
+        self._lock: Final = asyncio.Lock()  # guards the file
         self._ids: Final = count(int.from_bytes(os.urandom(4)) << 30)  # unique without reading the file
         self._unsaved: Final[list[tuple[RefusedMessage, Entry]]] = []
         self._delivered: Final[list[int]] = []
         self._postponed: Final[list[int]] = []
         self._stale: Final[set[str]] = set()  # buffers whose retained values must be published again
-        self._outdated: Final[set[str]] = set()  # stale next minute, because republishing can overflow again
+        # become stale next minute, because republishing can overflow again
+        self._outdated: Final[set[str]] = set()
         self._is_first_open = True
         self._elapsed_base_ns = 0
         self._time_due_ns = 0
         self._is_blocked = self._is_working = self._is_due = False
 
-    # For the gateway
+    # Methods for the gateway
 
     def attach(self, wake: Callable[[], None], buffers: Mapping[Outbox, RefusedBuffer]) -> None:
         """Set the uplink to wake and the buffers of its rules."""
         self._wake, self._buffers = wake, buffers
 
     def detach(self) -> None:
-        """Take back the messages in flight, because the uplink has stopped."""
+        """Requeue the messages in flight, because the uplink has stopped."""
         self._wake = lambda: None
         self._retries.reset()
 
@@ -128,7 +130,7 @@ class RefusedMessages:
                 await self._run_in_thread(self._file.close)
 
     def each_second(self) -> None:
-        """Retry what is due, and restore retained values after a delivery or a loss."""
+        """Retry the topics that are due, and republish retained values after a delivery or a loss."""
         if self._stale and not any(topic.is_open for topic in self.topics.values()):
             self._stale.difference_update([name for name in self._stale if self._republish(name)])
         if self.error or self.contents.damaged or self._outdated or (self.topics and not self.is_orphaned):
@@ -154,7 +156,10 @@ class RefusedMessages:
         self._work_soon()
 
     async def remove(self, name: bytes, *, to: bytes | None = None) -> int:
-        """Delete the messages of a topic, or move them `to` another. Return how many; `StorageError`."""
+        """Delete a topic's messages, or move them to the topic `to`.
+
+        Return their number. Raises `StorageError`.
+        """
         await self.sync()
         removed, total = 0, self.contents.topics.get(name, (0, 0))[0]
         while removed < total and (topic := self.topics.get(name)) is not None:
@@ -211,17 +216,17 @@ class RefusedMessages:
         return messages[0] if messages else None
 
     async def delete_damaged(self) -> None:
-        """Delete the damaged files, which ends the finding. Raises `StorageError`."""
+        """Delete the damaged files, so that they are no longer reported. Raises `StorageError`."""
         if self._file is not None and self.contents.damaged:
             async with self._lock:
                 await self._run_in_thread(self._file.delete_damaged)
                 await self._transact(is_reading=False)
 
-    # For the uplink
+    # Methods for the uplink
 
     @property
     def is_full(self) -> bool:
-        """As `RefusedStore.is_full`."""
+        """Whether the uplink must pause, because a blocking buffer is full or too many messages are unsaved."""
         return self._is_blocked or len(self._unsaved) >= UNSAVED_MAX
 
     def keep(
@@ -235,7 +240,7 @@ class RefusedMessages:
         retain: bool = False,
         in_flight: int = 1,
     ) -> None:
-        """As `RefusedStore.keep`."""
+        """Store a message that was rejected or whose topic is held. Implements `RefusedStore.keep`."""
         is_repeated = topic in self.topics and self.topics[topic].sent <= in_flight
         state = self._retries.topic(topic, "")
         buffer = self._buffers.get(entry.outbox)
@@ -253,21 +258,21 @@ class RefusedMessages:
         self._work_soon()
 
     def holds(self, topic: bytes) -> bool:
-        """As `RefusedStore.holds`."""
+        """Return whether new messages for the topic must queue behind the stored ones."""
         state = self.topics.get(topic)
         return state is not None and state.is_held
 
     def count_sent(self, topic: bytes) -> None:
-        """As `RefusedStore.count_sent`."""
+        """Count a new message that was sent directly on a topic with stored messages."""
         if (state := self.topics.get(topic)) is not None:
             state.sent += 1
 
     def take(self) -> RefusedMessage | None:
-        """As `RefusedStore.take`."""
+        """Remove and return the next message to resend, or None."""
         return self._retries.take() if self.ready else None
 
     def accepted(self, message: RefusedMessage) -> None:
-        """As `RefusedStore.accepted`."""
+        """Record that the receiver accepted a resent message. An accepted probe reopens its topic."""
         self._delivered.append(message.id)
         if message.retain:
             self._stale.add(message.buffer)
@@ -277,7 +282,7 @@ class RefusedMessages:
         self._work_soon()
 
     def rejected(self, message: RefusedMessage, rejection: Rejection | None) -> None:
-        """As `RefusedStore.rejected`."""
+        """Record that a resent message failed, and stop resending its topic until a probe is accepted."""
         topic = self._retries.settle(message)
         if topic is None:
             return
@@ -289,7 +294,7 @@ class RefusedMessages:
         if not topic.is_held:
             self._postponed.append(message.id)
 
-    # The file
+    # File access
 
     def _work_soon(self) -> None:
         self._is_due = True
@@ -329,8 +334,8 @@ class RefusedMessages:
     async def _transact(self, *, is_reading: bool, adopted: Sequence[RefusedMessage] = ()) -> None:
         self._file = self._file or await self._open()
         now_ns = self._clock.monotonic_ns()
-        room = READY_MAX - len(self.ready) if is_reading and not self.is_orphaned else 0
-        reads = self._retries.schedule.reads(list(self.topics.values()), now_ns, room)
+        capacity = READY_MAX - len(self.ready) if is_reading and not self.is_orphaned else 0
+        reads = self._retries.schedule.reads(list(self.topics.values()), now_ns, capacity)
         is_time_due = now_ns >= self._time_due_ns
         pending = self._unsaved or self._delivered or self._postponed or self._retries.changed
         if is_reading and not (reads or pending or is_time_due or self.contents.is_trimming):
@@ -370,9 +375,9 @@ class RefusedMessages:
         self._retries.update_topics(self.contents.topics, {new.topic for new, _ in self._unsaved})
         self._wake()
 
-    def _committed(self, changes: Changes, kept: int) -> None:
-        saved = self._unsaved[:kept]
-        del self._unsaved[:kept]
+    def _committed(self, changes: Changes, saved_count: int) -> None:
+        saved = self._unsaved[:saved_count]
+        del self._unsaved[:saved_count]
         del self._delivered[: len(changes.delivered)]
         del self._postponed[: len(changes.postponed)]
         for _, entry in saved:

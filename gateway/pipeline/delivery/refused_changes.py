@@ -26,7 +26,7 @@ class SavedTopic(msgspec.Struct, frozen=True):
 
     topic: bytes
     reason: str
-    since_ns: int  # wall clock of the first refusal
+    since_ns: int  # wall clock time of the first rejection
     is_held: bool
     is_disruptive: bool
 
@@ -41,14 +41,14 @@ class Read(msgspec.Struct, frozen=True):
 
 
 class Changes(msgspec.Struct, frozen=True, kw_only=True):
-    """One transaction."""
+    """The writes and reads of one transaction on the file."""
 
     added: Sequence[RefusedMessage]
     delivered: Sequence[int]
-    postponed: Sequence[int]  # refused again: the other messages of their topics are tried first
+    postponed: Sequence[int]  # rejected again: the other messages of their topics are tried first
     topics: Sequence[SavedTopic]
     reads: Sequence[Read]
-    skipped: Collection[int]  # in memory already, so not read
+    skipped: Collection[int]  # ids that are already in memory and need not be read
     buffers: Mapping[str, RefusedBuffer]
     elapsed_ns: int  # running time of the file; time without power does not count
     is_time_due: bool  # save the running time even if nothing else changes
@@ -59,10 +59,11 @@ class Contents(msgspec.Struct, kw_only=True):
     """The state of the file after a transaction."""
 
     topics: dict[bytes, tuple[int, int]] = {}  # number of messages, and their bytes
-    buffers: dict[str, int] = {}  # bytes
+    buffers: dict[str, int] = {}  # stored bytes by buffer name
     oldest: Position | None = None
     dropped: int = 0  # messages that exceeded their buffer, in all runs
-    is_trimming: bool = False  # more may have to be dropped
+    is_trimming: bool = False  # more messages may still have to be dropped
     outdated: set[str] = set()  # buffers that have just dropped the last retained message of a topic
     damaged: tuple[Path, ...] = ()  # earlier files that were renamed, and whose messages are lost
-    messages: list[tuple[list[RefusedMessage], bool]] = []  # for each `Read`, and whether these are all
+    # for each `Read`: the messages, and whether there are no more
+    messages: list[tuple[list[RefusedMessage], bool]] = []

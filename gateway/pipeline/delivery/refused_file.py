@@ -1,4 +1,4 @@
-"""The SQLite file with the refused messages of one uplink. It exists only after the first refusal."""
+"""The SQLite file with the rejected messages of one uplink. It is created at the first rejection."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ _log = logging.getLogger("gateway.uplink")
 
 T = TypeVar("T")
 
-ROWS_AT_ONCE: Final = 5_000  # deleted or moved in one transaction, because the thread is shared
-READ_BYTES: Final = 1 << 20  # of one topic at a time
+ROWS_AT_ONCE: Final = 5_000  # rows deleted or moved per transaction, because the thread is shared
+READ_BYTES: Final = 1 << 20  # bytes read per topic at a time
 ROW_BYTES: Final = 100  # approximate size of a row and its index entries, without topic, payload and buffer
 _DAMAGED: Final = frozenset({sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB})
 _TABLES: Final = """
@@ -57,7 +57,7 @@ _SOME: Final = "SELECT * FROM messages WHERE topic = ? ORDER BY tries, epoch, se
 
 
 class RefusedFile:
-    """Every method blocks and raises `StorageError`. Call one at a time."""
+    """The database of rejected messages. Every method blocks and may raise `StorageError`. Not thread-safe."""
 
     def __init__(self, path: Path) -> None:
         self._path: Final = path
@@ -65,12 +65,15 @@ class RefusedFile:
         self._damaged: tuple[Path, ...] = ()
 
     def open(self, *, is_expected: bool = False) -> tuple[list[SavedTopic], int]:
-        """Return the topics, and the running time at the last write. `is_expected`: it cannot be new."""
+        """Return the topics and the running time at the last write.
+
+        With `is_expected`, an empty file is damage.
+        """
         with storage_faults(self._path):
             pattern = f"{glob.escape(self._path.stem)}.damaged*"
             self._damaged = tuple(sorted(self._path.parent.glob(pattern)))
             if is_expected and self._path.exists() and not self._path.stat().st_size:
-                self._replace_damaged("the file is empty")  # SQLite would take it for a new database
+                self._replace_damaged("the file is empty")  # SQLite would treat it as a new database
 
         def read(database: sqlite3.Connection) -> tuple[list[SavedTopic], int]:
             topics = [
@@ -227,7 +230,7 @@ def _contents(database: sqlite3.Connection) -> Contents:
 def _read(
     database: sqlite3.Connection, read: Read, skipped: Collection[int]
 ) -> tuple[list[RefusedMessage], bool]:
-    """Return the next messages of a topic, and whether these are all."""
+    """Return the next messages of a topic, and whether there are no more."""
     messages: list[RefusedMessage] = []
     size_bytes = 0
     for id_, payload, qos, retain, buffer, epoch, seq in database.execute(

@@ -1,4 +1,4 @@
-"""The part of an uplink's refused messages that is in memory: their topics, and the next ones to resend."""
+"""The in-memory state of an uplink's rejected messages: their topics, and the next messages to resend."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ LOGGED_MAX: Final = 20  # topics that are named in the log each minute
 
 
 class RetryQueue:
-    """Does no I/O. `RefusedMessages` fills it from the file, and saves the topics that changed."""
+    """The queue of messages to resend. It does no I/O: `RefusedMessages` fills it and saves changed topics."""
 
     def __init__(self, uplink: str, ready: deque[RefusedMessage], clock: Clock) -> None:
         self.topics: Final[dict[bytes, RefusedTopic]] = {}
         self.ready: Final = ready
         self.schedule: Final = RetrySchedule()
         self.changed: Final[set[bytes]] = set()  # topics whose state is not saved
-        self.loaded: Final[set[int]] = set()  # messages that are ready or taken
-        self.logged = 0  # topics in this minute
+        self.loaded: Final[set[int]] = set()  # ids of messages that are ready or in flight
+        self.logged = 0  # topics logged in this minute
         self._uplink: Final = uplink
         self._clock: Final = clock
 
     def reset(self) -> None:
-        """Take back all messages, including those in flight, and make every topic due."""
+        """Unload all messages, including those in flight, and make every topic due for a retry."""
         self.ready.clear()
         self.loaded.clear()
         for topic in self.topics.values():
@@ -60,7 +60,7 @@ class RetryQueue:
     def refuse(
         self, topic: RefusedTopic, rejection: Rejection, *, holds_if_unknown: bool, was_probe: bool = False
     ) -> None:
-        """Record a refusal, and schedule the next probe."""
+        """Record a rejection, and schedule the next probe."""
         before = topic.saved()
         if not topic.reason and self.logged < LOGGED_MAX:
             self.logged += 1
@@ -96,7 +96,7 @@ class RetryQueue:
         topic.ready += len(messages)
 
     def settle(self, message: RefusedMessage) -> RefusedTopic | None:
-        """Note the outcome of a taken message. Return its topic, or None if it was taken back."""
+        """Mark a message as no longer in flight. Return its topic, or None if the queue was reset meanwhile."""
         if message.id not in self.loaded:
             return None
         self.loaded.remove(message.id)
@@ -107,7 +107,7 @@ class RetryQueue:
     def add_read(
         self, read: Read, messages: list[RefusedMessage], unsaved: Iterable[RefusedMessage], *, is_all: bool
     ) -> None:
-        """Queue the result of a read. If that was all, queue the `unsaved` messages of the topic too."""
+        """Queue the result of a read. If the file has no more, queue the topic's `unsaved` messages too."""
         topic = self.topics[read.topic]
         for message in messages:
             message.is_probe, message.is_disruptive = read.is_probe, topic.is_disruptive
@@ -119,7 +119,7 @@ class RetryQueue:
             topic.is_held = False
 
     def update_topics(self, stored: Mapping[bytes, object], unsaved: Collection[bytes]) -> None:
-        """Forget the topics that have no messages left."""
+        """Add the topics found in the file, and remove those that have no messages left."""
         for name in stored.keys() - self.topics.keys():
             self.topic(name, "refused before the last restart")
         for name in self.topics.keys() - stored.keys():

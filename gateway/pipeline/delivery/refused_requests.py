@@ -24,7 +24,9 @@ _SPARKPLUG_RECORD: Final = b"\x82\xa7layouts"
 
 
 class RefusedRequests:
-    """Executes one change at a time, after its line is in `audit/uplinks-*`."""
+    """Executes operators' requests on rejected messages one at a time, after auditing each in
+    `audit/uplinks-*`.
+    """
 
     def __init__(
         self,
@@ -97,13 +99,13 @@ class RefusedRequests:
         request: RefusedRequest,
         store: RefusedMessages,
         done: Callable[[RefusedDone], None],
-        refused: Callable[[int, str], None],
+        on_rejected: Callable[[int, str], None],
     ) -> None:
         target = self._stores.get(request.via)
         try:
             async with self._lock:
                 if request.via and (mismatch := await self._check_format(request, store)):
-                    refused(400, mismatch)
+                    on_rejected(400, mismatch)
                     return
                 await self._audit(request, "asked")
                 try:
@@ -113,7 +115,7 @@ class RefusedRequests:
                     raise
                 await self._audit(request, "done", messages=result.messages)
         except StorageError as error:
-            refused(503, str(error))
+            on_rejected(503, str(error))
         else:
             done(result)
 

@@ -1,4 +1,4 @@
-"""The stores of refused messages of all uplinks."""
+"""The stores of rejected messages for all uplinks."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class RefusedStores:
         run_in_thread: RunInThread,
     ) -> None:
         self.by_uplink: Final[dict[str, RefusedMessages]] = {}
-        self.kinds: Final[dict[str, str]] = {}  # of the uplinks, for `resend --via`
+        self.kinds: Final[dict[str, str]] = {}  # kind of each uplink, for `resend --via`
         self._clock: Final = clock
         self._hub: Final = hub
         self._deliveries: Final = deliveries
@@ -85,7 +85,7 @@ class RefusedStores:
                 await self.by_uplink.pop(name).close()
 
     def attach(self, uplink: str, wake: Callable[[], None]) -> None:
-        """Give a store its uplink and the buffers of the current rules."""
+        """Connect a store to its uplink and to the buffers of the current rules."""
         buffers = {
             delivery.outbox: RefusedBuffer(
                 _buffer_name(delivery),

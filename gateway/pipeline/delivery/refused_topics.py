@@ -1,4 +1,4 @@
-"""The topics that have refused messages, and when each is retried."""
+"""The topics that have rejected messages, and their retry schedule."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ RETRY_NS: Final = 5 * NS_PER_S
 DISRUPTIVE_RETRY_NS: Final = 10 * NS_PER_S  # doubles after each failure, for all topics of the uplink
 DISRUPTIVE_RETRY_MAX_NS: Final = 300 * NS_PER_S
 PROBES_PER_S: Final = 20
-NEWEST_EVERY: Final = 4  # probes; after a hang-up it may be only the oldest messages that are unacceptable
+NEWEST_EVERY: Final = 4  # every nth probe uses the newest message, as only the oldest may cause disconnects
 
 
 class RefusedTopic(msgspec.Struct, eq=False):
@@ -26,16 +26,16 @@ class RefusedTopic(msgspec.Struct, eq=False):
     is_disruptive: bool = False
     is_open: bool = False  # the last retry was accepted, so the rest is being sent
     is_cached: bool = False  # all its messages are in memory, so new ones need not be read back
-    due_ns: int = 0  # of the next probe, monotonic
+    due_ns: int = 0  # monotonic time of the next probe
     probes: int = 0
     closings: int = 0  # a read that was requested before the last closing is obsolete
-    ready: int = 0  # messages that wait to be taken
-    taken: int = 0  # messages without an outcome yet
-    sent: int = 0  # new messages that were sent since the last refusal
+    ready: int = 0  # messages queued for resending
+    taken: int = 0  # messages in flight
+    sent: int = 0  # new messages sent since the last rejection
 
     @property
     def text(self) -> str:
-        """The name as text."""
+        """The topic name, decoded for display."""
         return self.name.decode(errors="replace")
 
     def saved(self) -> SavedTopic:
@@ -47,12 +47,12 @@ class RetrySchedule:
     """Chooses the messages to read next. Disruptive probes share one backoff and go one at a time."""
 
     def __init__(self) -> None:
-        self._probes = PROBES_PER_S  # left in this second
+        self._probes = PROBES_PER_S  # probes left in this second
         self._backoff_ns = DISRUPTIVE_RETRY_NS
         self._disruptive_due_ns = 0
 
     def each_second(self) -> None:
-        """Allow further probes."""
+        """Reset the per-second allowance of probes."""
         self._probes = PROBES_PER_S
 
     def refused(self, topic: RefusedTopic, now_ns: int, *, was_probe: bool) -> None:
@@ -68,8 +68,8 @@ class RetrySchedule:
         self._probes += 2
         self._backoff_ns, self._disruptive_due_ns = DISRUPTIVE_RETRY_NS, 0
 
-    def reads(self, topics: list[RefusedTopic], now_ns: int, room: int) -> list[Read]:
-        """Return the probes that are due, and reads of about `room` messages of open topics."""
+    def reads(self, topics: list[RefusedTopic], now_ns: int, capacity: int) -> list[Read]:
+        """Return reads for the probes that are due, and for about `capacity` messages of open topics."""
         reads = []
         is_probing = any(
             topic.is_disruptive and not topic.is_open and (topic.ready or topic.taken) for topic in topics
@@ -80,7 +80,7 @@ class RetrySchedule:
             if not (topic.is_open or topic.ready or topic.taken) and topic.due_ns <= now_ns
         ]
         for topic in sorted(due, key=lambda topic: topic.due_ns):
-            if self._probes <= 0 or room <= 0:
+            if self._probes <= 0 or capacity <= 0:
                 break
             if topic.is_disruptive and (is_probing or now_ns < self._disruptive_due_ns):
                 continue
@@ -90,5 +90,7 @@ class RetrySchedule:
             topic.due_ns = now_ns + RETRY_NS
             is_newest = topic.is_held and topic.is_disruptive and not topic.probes % NEWEST_EVERY
             reads.append(Read(topic.name, 1, is_probe=True, is_newest=is_newest))
-        draining = [topic for topic in topics if topic.is_open and not topic.is_cached][: max(0, room) // 16]
-        return reads + [Read(topic.name, room // len(draining)) for topic in draining]
+        draining = [topic for topic in topics if topic.is_open and not topic.is_cached][
+            : max(0, capacity) // 16
+        ]
+        return reads + [Read(topic.name, capacity // len(draining)) for topic in draining]
