@@ -1,4 +1,4 @@
-"""Where things stand in each segment of a lane: of the one being written from memory, of others by footer."""
+"""Indexes of a lane's segments: kept in memory for the active segment, read from the footer for the others."""
 
 from __future__ import annotations
 
@@ -16,95 +16,98 @@ from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.codec import RecordType
 from gateway.pipeline.journal.segment_index import SegmentIndex, SegmentIndexBuilder
 
-DECODED_MAX: Final = 512  # segments whose footer is kept decoded; others are decoded again when asked for
+DECODED_MAX: Final = 512  # cached footers; others are decoded on demand
 
 
 class LaneIndex:
-    """`builder`, `visit` and `sealed` belong to the owner's thread, `of` to any."""
+    """The segment indexes of one lane.
+
+    Call `builder`, `visit` and `sealed` on the owner's thread only. `of` is thread-safe.
+    """
 
     def __init__(self) -> None:
-        self._builders: dict[int, SegmentIndexBuilder] = {}  # by index, of segments not sealed yet
+        self._builders: dict[int, SegmentIndexBuilder] = {}  # unsealed segments, by segment number
         self._decoded: OrderedDict[tuple[int, int], SegmentIndex] = OrderedDict()
         self._lock = threading.Lock()
-        self._forgotten = 0  # of the decoded
+        self._forgotten = 0  # cache evictions
 
     @property
     def kept(self) -> tuple[int, int, int]:
-        """Footers kept decoded: now, at most, forgotten since start."""
+        """Footer cache statistics: current size, limit, and evictions since startup."""
         return len(self._decoded), DECODED_MAX, self._forgotten
 
     def builder(self, segment: Segment) -> SegmentIndexBuilder:
-        """What to tell about records appended to it."""
+        """Return the index builder that tracks the records appended to a segment."""
         builder = self._builders.get(segment.index)
         if builder is None:
             builder = self._builders[segment.index] = SegmentIndexBuilder()
         return builder
 
     def visit(self, segment: Segment, entry: Entry) -> None:
-        """A record read at start."""
+        """Index a record that was read at startup."""
         note_entry(self.builder(segment), entry)
 
     def sealed(self, segment: Segment) -> SegmentIndex | None:
-        """It gets its footer: what stands in it, which is kept there from now on."""
+        """Return the index to store in the footer of a segment that is being sealed."""
         builder = self._builders.get(segment.index)
         return None if builder is None else builder.build()
 
     def drop(self, segment: Segment) -> None:
-        """Its footer says it all, or it is gone: what was decoded of it goes too."""
+        """Discard the builder and cached index of a segment that was sealed or deleted."""
         self._builders.pop(segment.index, None)
         with self._lock:
             self._decoded.pop((segment.index, segment.salt), None)
 
     def of(self, segment: Segment) -> SegmentIndex | None:
-        """None for a segment of an older version: it must be read."""
+        """Return a segment's index, or None if an older version wrote the segment and it must be scanned."""
         builder = self._builders.get(segment.index)
         if builder is not None:
             return builder.build().settled(segment)
         key = (segment.index, segment.salt)
         with self._lock:
-            found = self._decoded.get(key)
-        return found if found is not None else self.keep(key, _from_footer(segment))
+            cached = self._decoded.get(key)
+        return cached if cached is not None else self.keep(key, _from_footer(segment))
 
-    def keep(self, key: tuple[int, int], places: SegmentIndex | None) -> SegmentIndex | None:
-        """Remember what was found out about a sealed segment."""
-        if places is not None:
+    def keep(self, key: tuple[int, int], segment_index: SegmentIndex | None) -> SegmentIndex | None:
+        """Cache and return the index of a sealed segment."""
+        if segment_index is not None:
             with self._lock:
-                self._decoded[key] = places
+                self._decoded[key] = segment_index
                 if len(self._decoded) > DECODED_MAX:
                     self._decoded.popitem(last=False)
                     self._forgotten += 1
-        return places
+        return segment_index
 
     def read(self, filesystem: FileSystem, segment: Segment) -> SegmentIndex:
-        """By reading all of it: for a sealed segment that does not say. Blocking. Raises `OSError`."""
+        """Build the index by scanning a sealed segment whose footer has none. Blocking. Raises `OSError`."""
         builder = SegmentIndexBuilder()
         file = filesystem.open_read(segment.path)
         try:
-            # A copy: `scan` corrects what it is given, and this one belongs to the owner's thread.
+            # Pass a copy: `scan` modifies the segment, which belongs to the owner's thread.
             scan(file, msgspec.structs.replace(segment), lambda _, entry: note_entry(builder, entry))
         finally:
             file.close()
-        places = builder.build()
-        self.keep((segment.index, segment.salt), places)
-        return places
+        segment_index = builder.build()
+        self.keep((segment.index, segment.salt), segment_index)
+        return segment_index
 
 
 def note_entry(builder: SegmentIndexBuilder, entry: Entry) -> None:
-    """One record as it stands in a segment."""
+    """Add a record from a segment to the index builder."""
     if entry.stream:
         epoch, seq = entry.position
         try:
-            span, doubt = codec.batch_times(entry)
+            span, undated = codec.batch_times(entry)
         except (msgspec.DecodeError, ValueError):
-            return  # its reader quarantines it
-        builder.add_batch(entry.offset, (epoch, seq - 1), span, epoch, entry.time_ns, doubt)
+            return  # the reader quarantines this record
+        builder.add_batch(entry.offset, (epoch, seq - 1), span, epoch, entry.time_ns, undated)
     elif entry.type == RecordType.LAYOUT:
         builder.add_layout(entry.body[: codec.LAYOUT_ID_BYTES], entry.offset)
     elif entry.type == RecordType.STREAM:
         try:
             builder.add_stream(codec.decode_stream(entry.body)[0], entry.offset)
         except ValueError:
-            return  # whoever needs it quarantines what it defines
+            return  # the reader quarantines the records of this stream
     elif entry.time_ns:
         builder.add_life(entry.position[0], entry.time_ns)
 

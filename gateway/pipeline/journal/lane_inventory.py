@@ -1,8 +1,9 @@
-"""Keeps the inventory of one lane in three small files beside its directory.
+"""Stores the segment inventory of a lane in three small files next to its directory.
 
-`LANE.segments` has all segments, written when one begins; `LANE.newest` the one being written, renewed in
-place; `LANE.first` the number of the oldest one, written before an older one is deleted. All of them say only
-what was durable before, so after a power cut nothing seems to be missing that never was there.
+`LANE.segments` lists all segments and is written when a segment starts. `LANE.newest` describes the active
+segment and is updated in place. `LANE.first` holds the number of the oldest segment and is written before an
+older one is deleted. The files describe only data that is already durable, so a power failure causes no false
+reports of missing data.
 """
 
 from __future__ import annotations
@@ -25,20 +26,21 @@ from gateway.disk.slots import BODY_BYTES_MAX, SlotFile
 from gateway.disk.whole import WholeFile
 from gateway.pipeline.journal.inventory import Content, Inventory, Missing, Newest, Waiting, gaps_of, missing
 
-SYNCED_EVERY_NS: Final = 10_000_000_000  # what a power cut can hide of a loss at the same time
+SYNCED_EVERY_NS: Final = 10_000_000_000  # a power failure can hide a simultaneous loss of this much data
 
 _log = logging.getLogger("gateway.journal")
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class LaneInventory:
-    """`read`, `missing`, `begin` and `close` block. The rest does no I/O.
+    """The persistent list of a lane's segments, used to detect missing files.
 
-    What returns a callable gives an errand for the writer's thread.
+    Only `read`, `missing`, `begin` and `close` do blocking I/O. Returned callables are tasks for the writer
+    thread.
     """
 
     def __init__(self, directory: Path, filesystem: FileSystem) -> None:
-        """`directory`: the lane's."""
+        """`directory` is the lane's directory."""
         self._filesystem = filesystem
         self._all = WholeFile(filesystem, directory.with_name(directory.name + ".segments"))
         self._newest_path = directory.with_name(directory.name + ".newest")
@@ -47,45 +49,45 @@ class LaneInventory:
         self._known: Inventory | None = None
         self._first_index = 0
         self._epoch = 0
-        self._contents: dict[str, Content] = {}  # of sealed segments, by name
+        self._contents: dict[str, Content] = {}  # sealed segments, by name
         self._synced_ns: int | None = None  # monotonic
         self._has_failed = False
-        self.values: Counter[str] = Counter()  # by stream, in the segment being written
-        self.cursors: tuple[Waiting, ...] = ()  # as they were before this run
+        self.values: Counter[str] = Counter()  # value counts of the active segment, by stream
+        self.cursors: tuple[Waiting, ...] = ()  # cursor state saved by the previous run
 
-    # Start.
+    # Startup.
 
     def read(self, epoch: int) -> str | None:
-        """What the last run left; it says nothing where `epoch` shows that another program ran since.
+        """Load the previous run's inventory, unless `epoch` shows that another program has run since.
 
-        What a person should know of it. Raises `OSError`.
+        Return a warning for the operator, or None. Raises `OSError`.
         """
         try:
             data = self._all.read()
-            known = None if data is None else msgspec.msgpack.decode(data, type=Inventory)
+            inventory = None if data is None else msgspec.msgpack.decode(data, type=Inventory)
         except (StorageError, msgspec.DecodeError) as error:
             return f"{error}: whether a file of the journal is missing is not known"
-        if known is None or known.epoch != epoch:
+        if inventory is None or inventory.epoch != epoch:
             return None
         slot = self._newest.read()
         with contextlib.suppress(msgspec.DecodeError):
             newest = None if slot is None else msgspec.msgpack.decode(slot, type=Newest)
             if newest is not None and newest.epoch == epoch:
-                known = _with_newest(known, newest.content)
+                inventory = _with_newest(inventory, newest.content)
                 self.cursors = newest.cursors
-        self._known = known
+        self._known = inventory
         return None
 
     @property
     def index_max(self) -> int:
-        """The highest number that a segment had."""
+        """The highest segment number in the loaded inventory."""
         names = () if self._known is None else self._known.segments
-        return max((parsed[0] for one in names if (parsed := parse_name(one.name))), default=0)
+        return max((parsed[0] for content in names if (parsed := parse_name(content.name))), default=0)
 
     def missing(
         self, segments: Sequence[Segment], counts: Callable[[Segment], Mapping[str, int]]
     ) -> list[Missing]:
-        """What is not there any more of what was. Raises `OSError`."""
+        """Return the data that the inventory lists but the segments no longer contain. Raises `OSError`."""
         if self._known is not None:
             self._first_index = max(self._first.read())
         return missing(segments, self._known, first=self._first_index, counts=counts)
@@ -93,44 +95,47 @@ class LaneInventory:
     def begin(
         self, epoch: int, segments: Sequence[Segment], counts: Callable[[Segment], Mapping[str, int]]
     ) -> None:
-        """This run writes; the last segment is the new one, or goes on. Blocking."""
+        """Write the initial inventory of this run. The last segment is new or is being continued. Blocking."""
         self._epoch = epoch
-        before = {} if self._known is None else {one.name: one for one in self._known.segments}
+        before = {} if self._known is None else {content.name: content for content in self._known.segments}
         for segment in segments:
-            known = before.get(segment.name)
-            values = {} if known is None or known.last != segment.last else known.values
+            previous = before.get(segment.name)
+            values = {} if previous is None or previous.last != segment.last else previous.values
             self._contents[segment.name] = content_of(segment, counts(segment), values)
         if segments and not segments[-1].sealed:
             self.values = Counter(self._contents[segments[-1].name].values)
         self._write_all(self._inventory(segments))
         self._known = None
 
-    # While it runs.
+    # Normal operation.
 
     def sealed(self, segment: Segment, records: Mapping[str, int]) -> None:
-        """It gets no more records."""
+        """Record the final contents of a sealed segment."""
         self._contents[segment.name] = content_of(segment, records, self.values)
         self.values = Counter()
 
     def rolled(self, segments: Sequence[Segment]) -> Callable[[], None]:
-        """The errand once a new segment has begun durably."""
+        """Return the task that writes the inventory once a new segment is durable."""
         return partial(self._write_all, self._inventory(segments))
 
     def replaced(self, old: Iterable[Segment], new: Segment, records: Mapping[str, int]) -> None:
-        """`new` stands for others."""
+        """Record that segment `new` replaces the segments in `old`."""
         for segment in old:
             self._contents.pop(segment.name, None)
         self._contents[new.name] = content_of(new, records, {})
 
     def deleting(self, segment: Segment, first: Segment) -> Callable[[], None]:
-        """What to do before the oldest segment is unlinked, so that nobody misses it; `first` stays."""
+        """Return the task to run before unlinking the oldest segment, so that it is not reported as missing.
+
+        `first` is the oldest remaining segment.
+        """
         self._contents.pop(segment.name, None)
         return partial(self._move_first, first.index)
 
     def newest(
         self, active: Segment, records: Mapping[str, int], cursors: tuple[Waiting, ...], now_ns: int
     ) -> Callable[[], None]:
-        """The errand once all that was appended up to now is durable."""
+        """Return the task that saves the active segment's state once all appended records are durable."""
         is_synced = self._synced_ns is None or now_ns - self._synced_ns >= SYNCED_EVERY_NS
         if is_synced:
             self._synced_ns = now_ns
@@ -140,15 +145,17 @@ class LaneInventory:
     def close(
         self, segments: Sequence[Segment], records: Mapping[str, int], cursors: tuple[Waiting, ...]
     ) -> None:
-        """Everything is durable and nothing is written any more. Blocking."""
+        """Write the final inventory after all data is durable and writing has stopped. Blocking."""
         self._write_all(self._inventory(segments[:-1]))
         content = content_of(segments[-1], records, self.values)
         self._write_newest(Newest(self._epoch, content, cursors), is_synced=True)
 
-    # On the writer's thread.
+    # Called on the writer thread.
 
     def _inventory(self, segments: Sequence[Segment]) -> Inventory:
-        contents = tuple(self._contents[one.name] for one in segments if one.name in self._contents)
+        contents = tuple(
+            self._contents[segment.name] for segment in segments if segment.name in self._contents
+        )
         return Inventory(self._epoch, contents, gaps_of(segments))
 
     def _write_all(self, inventory: Inventory) -> None:
@@ -159,7 +166,7 @@ class LaneInventory:
 
     def _write_newest(self, newest: Newest, *, is_synced: bool) -> None:
         body = _encode(newest)
-        if len(body) > BODY_BYTES_MAX:  # thousands of rules: the cursors stand in the log, too
+        if len(body) > BODY_BYTES_MAX:  # thousands of rules: omit the cursors, which are also in the log
             body = _encode(msgspec.structs.replace(newest, cursors=()))
         if len(body) > BODY_BYTES_MAX:
             self._failed(f"{self._newest_path}: more rules than it has room for")
@@ -170,13 +177,14 @@ class LaneInventory:
             self._failed(f"{self._newest_path}: {error.strerror or error}")
 
     def _move_first(self, index: int) -> None:
-        """Raises `OSError`: nothing must be deleted that would be missed."""
+        """Save the number of the oldest segment. Raises `OSError`, in which case no segment may be deleted."""
         try:
             self._first.write(index)
         except OSError as error:
             if error.errno not in NO_ROOM:
                 raise
-            with contextlib.suppress(FileNotFoundError):  # without it nothing is missed
+            # without an inventory, nothing is reported as missing
+            with contextlib.suppress(FileNotFoundError):
                 self._filesystem.unlink(self._all.path)
                 self._filesystem.sync_directory(self._all.path.parent)
 
@@ -190,7 +198,7 @@ class LaneInventory:
 
 
 def content_of(segment: Segment, records: Mapping[str, int], values: Mapping[str, int]) -> Content:
-    """As accepted up to now."""
+    """Return the inventory entry for a segment, covering the records accepted so far."""
     return Content(
         segment.name,
         segment.after,
@@ -202,7 +210,9 @@ def content_of(segment: Segment, records: Mapping[str, int], values: Mapping[str
     )
 
 
-def _with_newest(known: Inventory, newest: Content) -> Inventory:
-    others = tuple(one for one in known.segments if one.name != newest.name)
-    same = next((one for one in known.segments if one.name == newest.name), newest)
-    return msgspec.structs.replace(known, segments=(*others, max(same, newest, key=lambda one: one.last)))
+def _with_newest(inventory: Inventory, newest: Content) -> Inventory:
+    others = tuple(content for content in inventory.segments if content.name != newest.name)
+    same = next((content for content in inventory.segments if content.name == newest.name), newest)
+    return msgspec.structs.replace(
+        inventory, segments=(*others, max(same, newest, key=lambda content: content.last))
+    )

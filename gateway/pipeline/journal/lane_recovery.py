@@ -1,4 +1,4 @@
-"""What opening one lane of the journal tells."""
+"""The result of opening and recovering one journal lane."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from gateway.pipeline.journal.inventory import Missing
 
 
 class LaneRecovery(msgspec.Struct, frozen=True, kw_only=True):
-    """What was found in one lane."""
+    """The recovery report for one lane."""
 
     priority: Priority
-    end: Position  # of the last record of the runs before
+    end: Position  # position of the last record from previous runs
     segments: int
     size_bytes: int
     cuts: list[Cut]
-    holes: list[Damage]  # in the last write, which the power cut: nobody was promised what stood there
+    holes: list[Damage]  # gaps in a write interrupted by power failure; never confirmed as durable
     damage: list[Damage]
-    cursors: tuple[CursorNote, ...]  # as saved
-    is_cursors_lost: bool  # there is data, but no readable save of any cursor
-    missing: list[Missing]  # was durable, and is gone with its file or a part of that
-    unknown: str | None  # why nobody can tell what is missing
+    cursors: tuple[CursorNote, ...]  # the last saved cursor states
+    is_cursors_lost: bool  # data exists, but no saved cursor state is readable
+    missing: list[Missing]  # durable data lost because a file was deleted or truncated
+    unknown: str | None  # why missing data cannot be detected

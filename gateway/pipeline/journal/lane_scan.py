@@ -1,4 +1,4 @@
-"""Reads parts of a lane in the order of recording and picks the wanted points out of them."""
+"""Reads parts of a lane in recording order and extracts the requested points."""
 
 from __future__ import annotations
 
@@ -21,29 +21,29 @@ from gateway.pipeline.journal.codec import Layouts, RecordType
 from gateway.pipeline.journal.lane_index import LaneIndex
 from gateway.pipeline.journal.segment_index import Chunk, SegmentIndex, defined_at, entry_at
 
-READ_BYTES: Final = 1 << 18  # between two pauses
-LAST_READ_BYTES: Final = 1 << 15  # where a part ends about here
+READ_BYTES: Final = 1 << 18  # bytes read between yields
+LAST_READ_BYTES: Final = 1 << 15  # minimum read size, used near the end of a part
 
 
 Pick: TypeAlias = tuple[tuple[int, Point], ...]
-"""Columns of a layout that are wanted; empty for none."""
+"""The requested columns of a layout with their points; empty if there are none."""
 
 
 class Log(Protocol):
-    """The segments of a lane as they are known now, oldest first."""
+    """Provides the current segments of a lane, oldest first."""
 
     def segments(self) -> tuple[Segment, ...]:
-        """May be called from any thread."""
+        """Return the segments. Thread-safe."""
         ...
 
 
 class HistoryLane(msgspec.Struct, frozen=True):
-    """One lane: where its segments are and what stands where in them."""
+    """A lane's segments and their indexes, for history queries."""
 
     name: str
     log: Log
     places: LaneIndex
-    boots: Boots | None = None  # to date what was recorded while our clock was not synchronised
+    boots: Boots | None = None  # corrects timestamps recorded while the clock was unsynchronised
 
 
 class Part(msgspec.Struct, frozen=True):
@@ -56,30 +56,31 @@ class Part(msgspec.Struct, frozen=True):
 
     @property
     def chunk(self) -> Chunk:
-        """Where it begins."""
+        """The first chunk of the part."""
         return self.places.chunks[self.first]
 
     @property
     def limit(self) -> int:
-        """About the offset where it ends, never behind it."""
+        """The approximate end offset of the part, never past the actual end."""
         chunks, committed = self.places.chunks, self.segment.committed
         return min(chunks[self.last].offset, committed) if self.last < len(chunks) else committed
 
     @property
     def upto(self) -> Position:
-        """The last position that can be in it."""
+        """The highest position that the part can contain."""
         chunks = self.places.chunks
         return chunks[self.last].after if self.last < len(chunks) else (1 << 32, 0)
 
 
 class SegmentGone(Exception):
-    """It was deleted, or rewritten, since it was known: ask again for what there is now."""
+    """The segment was deleted or rewritten. The caller should fetch the segment list again."""
 
 
 class LaneScan:
-    """One pass. Generators yield None after each `READ_BYTES`, so that others get their turn.
+    """A single pass over a lane.
 
-    For one worker thread. Files are open only within a part. Raises `OSError`.
+    Generators yield None after every `READ_BYTES` so that other work can run. Use it from one worker thread.
+    Files stay open only while a part is read. Raises `OSError`.
     """
 
     def __init__(
@@ -93,39 +94,39 @@ class LaneScan:
         report: Callable[[str, Damage], None],
         recorded_from_ns: int = 0,
     ) -> None:
-        """`picks`: columns that `wanted` picks, found out before or now.
+        """`picks` caches the columns that `wanted` selects in each layout.
 
-        `recorded_from_ns`: values that were recorded before are passed over.
+        Values recorded before `recorded_from_ns` are skipped.
         """
         self.bytes_read = 0
-        self.position: Position = (0, 0)  # everything of the parts up to here was given out
+        self.position: Position = (0, 0)  # all records of the parts up to this position have been yielded
         self._lane = lane
         self._filesystem = filesystem
         self._layouts = layouts
         self._wanted = wanted
         self._report = report
         self._recorded_from_ns = recorded_from_ns
-        self._picks: dict[bytes, tuple[Layout, Pick]] = {}  # of the segment being read
+        self._picks: dict[bytes, tuple[Layout, Pick]] = {}  # by layout ID, for the current segment
         self._known = picks
         self._without: AbstractSet[str] = frozenset()
-        self._last_ns: int | None = None  # our time at the last record
-        self._broken: tuple[int, int] | None = None  # position before damage whose end is not seen yet
+        self._last_ns: int | None = None  # gateway time of the last record
+        self._broken: tuple[int, int] | None = None  # start position of damage whose end has not been reached
 
     @property
     def boots(self) -> tuple[Boot, ...]:
-        """By which values are dated now."""
+        """The known boots, used to correct timestamps."""
         return () if self._lane.boots is None else self._lane.boots.known
 
-    def names(self, segment: Segment, places: SegmentIndex) -> set[str]:
-        """The wanted points that are defined in a segment. Raises `SegmentGone`."""
+    def names(self, segment: Segment, segment_index: SegmentIndex) -> set[str]:
+        """Return the names of the requested points that a segment defines. Raises `SegmentGone`."""
         file = self._open(segment)
         self._without = frozenset()
         try:
             self._picks = {}
-            for layout_id, _ in places.layouts:
+            for layout_id, _ in segment_index.layouts:
                 key = layout_id.to_bytes(codec.LAYOUT_ID_BYTES, "little")
                 if key not in self._picks:
-                    self._look_up(file, segment, places, key, before=segment.committed)
+                    self._look_up(file, segment, segment_index, key, before=segment.committed)
             return {point.name for _layout, pick in self._picks.values() for _column, point in pick}
         finally:
             file.close()
@@ -133,9 +134,9 @@ class LaneScan:
     def read(
         self, part: Part, *, without: AbstractSet[str] = frozenset()
     ) -> Iterator[list[Sample] | Gap | None]:
-        """The wanted values of each record but those of some points, gaps, and pauses.
+        """Yield the requested samples of each record, gaps, and None for pauses.
 
-        Raises `SegmentGone`.
+        Points named in `without` are excluded. Raises `SegmentGone`.
         """
         segment = part.segment
         self._without = without
@@ -150,13 +151,13 @@ class LaneScan:
                 size = min(READ_BYTES, max(part.limit - start, LAST_READ_BYTES))
                 for entry in scanner.read(segment.committed, size):
                     if entry.stream and entry.position > part.upto:
-                        return  # only now is it sure: what is packed together begins at one place
+                        return  # the offset cannot show the end: records in a compressed block share one
                     if entry.stream and entry.position <= part.chunk.after:
                         continue
                     if (gap := self._mend(entry)) is not None:
                         yield gap
-                    if (found := self._take(file, entry, part)) is not None:
-                        yield found
+                    if (picked := self._take(file, entry, part)) is not None:
+                        yield picked
                 for damage in scanner.damage:
                     self._damaged(damage, part)
                 scanner.damage.clear()
@@ -169,13 +170,14 @@ class LaneScan:
     @staticmethod
     def _scanner(file: File, part: Part) -> Scanner:
         segment, offset = part.segment, part.chunk.offset
-        known = entry_at(file, offset, segment.salt) if part.first else None
-        if known is None or known.position < segment.after:  # nothing sound there: from the start
+        first_entry = entry_at(file, offset, segment.salt) if part.first else None
+        # no valid record there: scan from the start
+        if first_entry is None or first_entry.position < segment.after:
             offset = HEADER_BYTES
         return Scanner(file, name=segment.name, salt=segment.salt, after=segment.after, offset=offset)
 
     def end(self, at_ns: int) -> Gap | None:
-        """Nothing more is read: the gap whose end was not seen reaches to `at_ns`."""
+        """Finish the scan and return any open gap, ending at `at_ns`."""
         return self._gap(at_ns) if self._broken is not None else None
 
     def _open(self, segment: Segment) -> File:
@@ -194,14 +196,14 @@ class LaneScan:
         if entry.time_ns < self._recorded_from_ns:
             return None
         layout_id = entry.body[: codec.LAYOUT_ID_BYTES]
-        known = self._picks.get(layout_id)
-        if known is None:
+        cached = self._picks.get(layout_id)
+        if cached is None:
             self._look_up(file, part.segment, part.places, layout_id, before=entry.offset)
-            known = self._picks.get(layout_id)
-        if known is None:
+            cached = self._picks.get(layout_id)
+        if cached is None:
             self._unreadable(entry, part, "the definition of its layout is damaged")
             return None
-        layout, pick = known
+        layout, pick = cached
         if not pick:
             return None
         try:
@@ -214,10 +216,10 @@ class LaneScan:
         return samples(batch, pick)
 
     def _look_up(
-        self, file: File, segment: Segment, places: SegmentIndex, layout_id: bytes, *, before: int
+        self, file: File, segment: Segment, segment_index: SegmentIndex, layout_id: bytes, *, before: int
     ) -> None:
         key = int.from_bytes(layout_id, "little")
-        for entry in defined_at(file, places.layouts, key, before=before, salt=segment.salt):
+        for entry in defined_at(file, segment_index.layouts, key, before=before, salt=segment.salt):
             self._define(entry)
 
     def _define(self, entry: Entry) -> None:
@@ -225,21 +227,21 @@ class LaneScan:
             layout_id, content, _version = codec.decode_definition(entry.body)
             layout = self._layouts.get(content)
         except (msgspec.DecodeError, ValueError):
-            return  # what it defines is quarantined where it is met
+            return  # records with this layout are quarantined when they are read
         pick = self._known.get(layout)
         if pick is None:
             pick = self._known[layout] = self._picked(layout)
         if self._without:
-            pick = tuple([one for one in pick if one[1].name not in self._without])
+            pick = tuple([selected for selected in pick if selected[1].name not in self._without])
         self._picks[layout_id] = (layout, pick)
 
     def _picked(self, layout: Layout) -> Pick:
         points = layout.points
-        if isinstance(points, TemplatePoints):  # of these, only those that are wanted need be made
-            wanted = [column for tag, column in layout.index.items() if self._wanted(layout.device, tag)]
+        if isinstance(points, TemplatePoints):  # lazy points: create only the requested ones
+            columns = [column for tag, column in layout.index.items() if self._wanted(layout.device, tag)]
         else:
-            wanted = [column for column, one in enumerate(points) if self._wanted(one.device, one.tag)]
-        return tuple([(column, points[column]) for column in wanted])
+            columns = [column for column, point in enumerate(points) if self._wanted(point.device, point.tag)]
+        return tuple([(column, points[column]) for column in columns])
 
     # Damage
 
@@ -253,19 +255,19 @@ class LaneScan:
     def _damaged(self, damage: Damage, part: Part) -> None:
         self._report(self._lane.name, damage)
         if damage.before is not None and damage.before <= part.chunk.after:
-            return  # before what is asked for
+            return  # the damage precedes the requested range
         if self._broken is None:
             self._broken = max(damage.after, part.chunk.after)
 
     def _look_for_missing(self, segment: Segment) -> None:
-        """A file that stood before it may be gone: what it had is a gap, too."""
-        older = [one for one in self._lane.log.segments() if one.index < segment.index][-1:]
+        """Open a gap if a segment file before this one is missing."""
+        older = [other for other in self._lane.log.segments() if other.index < segment.index][-1:]
         if older and older[0].last < segment.after and self._broken is None:
             self._broken = segment.after
             self._last_ns = max(self._last_ns or 0, older[0].last_time_ns) or None
 
     def _mend(self, entry: Entry) -> Gap | None:
-        """The first record behind damage says how long the gap is."""
+        """Close and return the open gap at the first timestamped record after the damage."""
         return self._gap(entry.time_ns) if self._broken is not None and entry.time_ns else None
 
     def _gap(self, to_ns: int) -> Gap:
@@ -282,7 +284,7 @@ class LaneScan:
 
 
 def samples(batch: Batch, pick: Pick) -> list[Sample]:
-    """The picked values of a batch, in its order."""
+    """Return the selected values of a batch as samples, in batch order."""
     if batch.columns is None:
         rows = [(column, point) for column, point in pick]
     else:
@@ -291,10 +293,10 @@ def samples(batch: Batch, pick: Pick) -> list[Sample]:
     values, quality, source = batch.values, batch.quality, batch.source_time_ns
     time_quality, missing = batch.time_quality, batch.missing
     received_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
-    found: list[Sample] = []
+    picked: list[Sample] = []
     for row, point in rows:
         time_ns = source[row] if isinstance(source, tuple) else source
-        found.append(
+        picked.append(
             Sample(
                 key=(batch.epoch, batch.seq, row),
                 point=point,
@@ -309,4 +311,4 @@ def samples(batch: Batch, pick: Pick) -> list[Sample]:
                 is_stored=batch.cause is Cause.HISTORY,
             )
         )
-    return found
+    return picked

@@ -1,4 +1,4 @@
-"""Thinning of one lane at work: one piece at a time, beside everything else."""
+"""Runs backlog thinning for one lane in the background, one job at a time."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.jobs import Jobs
 from gateway.pipeline.journal.settings import JournalSettings
 
-GAIN_MIN: Final = 0.1  # share of its bytes that thinning must save, else a segment is not thinned again
+GAIN_MIN: Final = 0.1  # a segment that shrinks by less than this fraction is not thinned again
 
 _log = logging.getLogger("gateway.journal")
 
@@ -39,7 +39,7 @@ class ThinnedLane(Protocol):
 
 
 class LaneThinning:
-    """For the owner's thread."""
+    """Schedules the thinning jobs of a lane. Use it on the owner's thread only."""
 
     def __init__(
         self,
@@ -51,29 +51,29 @@ class LaneThinning:
         jobs: Jobs,
         report: Callable[[Damage], None],
     ) -> None:
-        """`report`: damage that was found in what is rewritten."""
-        self.sources: tuple[Segment, ...] = ()  # of the piece under way: they must stay where they are
-        self._has_nothing = False  # since it was last looked for
-        self._is_short = False  # of room on the disk, and it was told
+        """`report` is called for damage found in the segments being rewritten."""
+        self.sources: tuple[Segment, ...] = ()  # inputs of the running job; must not be moved or deleted
+        self._has_nothing = False  # the last search found nothing to thin
+        self._is_short = False  # low disk space has already been logged
         self._lane = lane
         self._filesystem = filesystem
         self._settings = settings
         self._clock = clock
         self._jobs = jobs
         self._report = report
-        self._useless: set[str] = set()  # names of segments that it did not make smaller
+        self._useless: set[str] = set()  # names of segments that thinning did not shrink
 
     @property
     def is_ready(self) -> bool:
-        """Whether it would begin with something once a backlog is long enough."""
+        """Whether a thinning job could start once a backlog is large enough."""
         return not self.sources and not self._has_nothing
 
     def look_again(self) -> None:
-        """There may be something to make thinner now."""
+        """Note that there may be new segments to thin."""
         self._has_nothing = False
 
     def look_at(self, cursor: Cursor) -> None:
-        """Begin to make its backlog thinner where that is due and nothing else is being rewritten."""
+        """Start thinning a cursor's backlog if thinning is due and no other job is running."""
         lane = self._lane
         if self.sources or not choice.is_due(lane.lag_bytes(cursor), cursor):
             return
@@ -107,11 +107,11 @@ class LaneThinning:
         )
 
     def _done(self, result: thinning.Thinned) -> None:
-        """The thinner segment is durable: it stands for its sources from now on."""
+        """Replace the source segments with the thinned segment, which is now durable."""
         lane, sources = self._lane, result.task.sources
         self.sources = ()
         if lane.log.writer.failure is not None or lane.log.writer.state is State.CLOSED:
-            return  # the next start finds it
+            return  # recovery picks up the new segment at the next startup
         for cursor in lane.cursors.values():
             cursor.thinned += sum(result.values.get(stream, 0) for stream in cursor.streams)
         for damage in result.damage:
@@ -123,7 +123,7 @@ class LaneThinning:
         lane.shrunk(sources, result.segment, result.records)
 
     def _failed(self, error: Exception) -> None:
-        """Nothing was changed; the oldest are dropped where the bound asks for it."""
+        """Handle a failed job. The segments are unchanged; the backlog limit still drops the oldest records."""
         sources, self.sources = self.sources, ()
         if isinstance(error, thinning.Stopped):
             return
@@ -137,10 +137,10 @@ class LaneThinning:
         return {"lane": self._lane.priority.name.lower()}
 
     def _has_room(self, sources: Sequence[Segment]) -> bool:
-        """Whether the disk takes the thinner ones beside them, which may be as large."""
+        """Return whether the disk has space for the thinned copy, which may be as large as the sources."""
         try:
             free_bytes = self._filesystem.free_bytes(self._lane.log.directory)
-        except OSError:  # then writing tells
+        except OSError:  # any real problem will surface when writing
             return True
         if free_bytes <= sum(segment.size for segment in sources):
             self._wait_for_room()
@@ -148,7 +148,7 @@ class LaneThinning:
         return True
 
     def _wait_for_room(self) -> None:
-        """Until `look_again`: what does not fit now may later, so no segment is given up for it."""
+        """Pause thinning until `look_again`. Space may free up later, so no segment is excluded."""
         self._has_nothing = True
         if not self._is_short:
             self._is_short = True

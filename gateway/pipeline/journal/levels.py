@@ -1,4 +1,4 @@
-"""What of a journal is bounded, and how full it is."""
+"""The journal's bounded resources and their current usage."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ FOOTERS: Final = Bound(
 
 
 def levels(journal: Journal, stats: JournalStats) -> Iterator[Level]:
-    """`stats` are the journal's of now."""
+    """Yield the usage of each bounded resource, given the journal's current `stats`."""
     for lane in stats.lanes:
         yield WAITING.at(lane.waiting_bytes, lane.waiting_bytes_max, 0, lane.name)
         ranges = max([cursor.ranges for cursor in lane.cursors], default=0)
@@ -73,6 +73,6 @@ def levels(journal: Journal, stats: JournalStats) -> Iterator[Level]:
             yield BACKLOG.at(cursor.lag_bytes, cursor.lag_bytes_max, dropped, lane.name, cursor.name)
     listed = len(stats.quarantined)
     yield QUARANTINE.at(listed, QUARANTINE_LISTED_MAX, stats.quarantined_ranges - listed)
-    for name, kept in journal.footers_kept:
-        yield FOOTERS.at(*kept, name)
+    for name, cache_stats in journal.footers_kept:
+        yield FOOTERS.at(*cache_stats, name)
     yield LAYOUTS.at(*journal.layouts_kept)

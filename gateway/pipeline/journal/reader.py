@@ -25,30 +25,30 @@ READ_BYTES: Final = 1 << 18
 
 
 class Segments(Protocol):
-    """What is read: a log that is being written, or what was found of one that is not."""
+    """A source of segments: a log that is being written, or the files of an inactive log."""
 
     def segments(self) -> tuple[Segment, ...]:
-        """Oldest first."""
+        """Return the segments, oldest first."""
         ...
 
 
 class Record(msgspec.Struct, frozen=True, gc=False):
     """One committed batch. Acknowledge it with `cursor.acknowledge(record.after, record.position)`."""
 
-    after: Position  # of the record this reader gave out before, or where it started
+    after: Position  # position of the previous record returned, or the reader's start
     position: Position
     stream: str
     batch: Batch
-    config_version: str  # of the configuration it was recorded under
+    config_version: str  # configuration version at the time of recording
     size: int  # bytes on disk
 
 
 class Reader:
-    """One pass over a lane from a position on.
+    """A single pass over a lane, starting at a given position.
 
-    `read` blocks on files and is made to be called in a worker thread, from one thread at a time; it sees
-    committed records only. The first `read` starts at a place known near `after`, where the lane says what
-    stands where. The other fields may be read from any thread.
+    `read` does blocking file I/O and should be called in a worker thread, one thread at a time. It sees only
+    committed records. The first `read` seeks close to `after` if the lane has an index. The other attributes
+    may be read from any thread.
     """
 
     def __init__(
@@ -63,20 +63,20 @@ class Reader:
         places: LaneIndex | None = None,
         boots: Boots | None = None,
     ) -> None:
-        self.position = after  # everything up to here was read
-        self.is_at_end = False  # the last `read` came to the end of what is committed
+        self.position = after  # everything up to this position has been read
+        self.is_at_end = False  # the last `read` reached the end of the committed data
         self._log = log
         self._filesystem = filesystem
         self._layouts = layouts
         self._cursor = cursor
         self._wanted = {codec.stream_tag(name): name for name in cursor.streams} if cursor is not None else {}
-        self._resume_at: tuple[int, Position] = (0, after)  # offset and position in the segment, when closed
+        self._resume_at: tuple[int, Position] = (0, after)  # offset and position saved by `close`
         self._report = report
         self._lane_places = places
-        self._boots = boots  # to date what was recorded while our clock was not synchronised
-        self._places: SegmentIndex | None = None  # of the segment
-        self._chain = after  # position of the last record given out
-        self._after = after  # nothing up to here is given out (again)
+        self._boots = boots  # corrects timestamps recorded while the clock was unsynchronised
+        self._places: SegmentIndex | None = None  # index of the current segment
+        self._chain = after  # position of the last record returned
+        self._after = after  # records up to this position are skipped
         self._segment: Segment | None = None
         self._file: File | None = None
         self._scanner: Scanner | None = None
@@ -84,16 +84,18 @@ class Reader:
         self._definitions: dict[bytes, tuple[Layout, str]] = {}
 
     def scanned(self) -> tuple[Position, Position]:
-        """(after, upto]: what was read behind the last record and had nothing for this reader.
+        """Return the range (after, upto] read since the last record, which had nothing for this reader.
 
-        Acknowledge it too once a read came to the end, else an idle cursor keeps its low mark there.
+        Acknowledge it once a read reaches the end; otherwise an idle cursor's low mark never advances.
         """
         return self._chain, max(self._chain, self.position)
 
     def read(self, max_bytes: int = READ_BYTES, *, skip: tuple[Range, ...] = ()) -> list[Record]:
-        """The next records, from about `max_bytes` of the lane; `skip`: ranges not wanted (`cursor.ranges`).
+        """Return the next records from about `max_bytes` of the lane, omitting the ranges in `skip`
+        (`cursor.ranges`).
 
-        Empty where none of these bytes is for this reader; read on until `is_at_end`. Raises `StorageError`.
+        The result is empty if those bytes hold nothing for this reader, so keep reading until `is_at_end`.
+        Raises `StorageError`.
         """
         records: list[Record] = []
         self.is_at_end = False
@@ -123,7 +125,7 @@ class Reader:
         return records
 
     def close(self) -> None:
-        """Give the open file back. `read` opens it again."""
+        """Close the current file. `read` reopens it."""
         if self._file is not None:
             self._file.close()
         if self._scanner is not None:
@@ -143,7 +145,7 @@ class Reader:
         offset, after = self._resume_at
         try:
             self._file = self._filesystem.open_read(segment.path)
-        except FileNotFoundError:  # deleted, or rewritten: what has its place is found by position
+        except FileNotFoundError:  # deleted or rewritten: find its successor by position
             self._segment = None
             self._after = max(self._after, self.position)
             return None
@@ -158,7 +160,7 @@ class Reader:
                 return None
             try:
                 self._file = self._filesystem.open_read(segment.path)
-            except FileNotFoundError:  # passed, dropped or rewritten while we came here: what is there now?
+            except FileNotFoundError:  # deleted or rewritten in the meantime: try the next candidate
                 lost.add(segment.name)
                 continue
             self._segment = segment
@@ -176,21 +178,23 @@ class Reader:
         return None
 
     def _start(self, segment: Segment, file: File) -> tuple[int, Position]:
-        """Where to begin in it, and the position before: not at its start where more is known."""
+        """Return the offset at which to start reading a segment and the preceding position, using the index
+        if possible.
+        """
         self._places = None
         if self._lane_places is None or self._after <= segment.after:
             return HEADER_BYTES, segment.after
-        places = self._lane_places.of(segment)
-        chunk = None if places is None else places.seek(self._after)
+        segment_index = self._lane_places.of(segment)
+        chunk = None if segment_index is None else segment_index.seek(self._after)
         if chunk is None or chunk.offset >= segment.committed:
             return HEADER_BYTES, segment.after
         entry = entry_at(file, chunk.offset, segment.salt)
         if entry is None or entry.position < segment.after:
             return HEADER_BYTES, segment.after
-        self._places = places
+        self._places = segment_index
         if entry.position > chunk.after:
             return chunk.offset, chunk.after
-        return chunk.offset, segment.after  # packed together with what stands before the place
+        return chunk.offset, segment.after  # the compressed block also holds earlier records
 
     def _look_up(
         self,
@@ -199,7 +203,7 @@ class Reader:
         before: int,
         is_known: Callable[[], bool],
     ) -> None:
-        """Read the definition that stands before the place where we began."""
+        """Load a definition that precedes the offset where reading started."""
         segment, file = self._segment, self._file
         if segment is not None and file is not None:
             for entry in defined_at(file, offsets, key, before=before, salt=segment.salt):
@@ -222,18 +226,18 @@ class Reader:
             self.position = position
 
     def _record(self, entry: Entry, segment: Segment) -> Record | None:
-        layout_id, places = entry.body[: codec.LAYOUT_ID_BYTES], self._places
-        if places is not None and layout_id not in self._definitions:
-            key, known = int.from_bytes(layout_id, "little"), self._definitions
-            self._look_up(places.layouts, key, entry.offset, lambda: layout_id in known)
+        layout_id, segment_index = entry.body[: codec.LAYOUT_ID_BYTES], self._places
+        if segment_index is not None and layout_id not in self._definitions:
+            key, definitions = int.from_bytes(layout_id, "little"), self._definitions
+            self._look_up(segment_index.layouts, key, entry.offset, lambda: layout_id in definitions)
         definition = self._definitions.get(layout_id)
         if definition is None:
             self._quarantine(entry, segment, "the definition of its layout is damaged")
             return None
         layout, version = definition
-        if places is not None and entry.stream not in self._streams:
+        if segment_index is not None and entry.stream not in self._streams:
             names = self._streams
-            self._look_up(places.streams, entry.stream, entry.offset, lambda: entry.stream in names)
+            self._look_up(segment_index.streams, entry.stream, entry.offset, lambda: entry.stream in names)
         stream = self._streams.get(entry.stream)
         if stream is None:
             self._quarantine(entry, segment, "the definition of its stream is damaged")

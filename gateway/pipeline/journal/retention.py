@@ -1,4 +1,4 @@
-"""How long and how much of the past is kept beyond what uplinks still need."""
+"""Age and size limits for history that uplinks no longer need."""
 
 from __future__ import annotations
 
@@ -13,70 +13,71 @@ from gateway.disk.writer import State
 
 _log = logging.getLogger("gateway.history")
 
-ROOM_SEGMENTS: Final = 2  # so many segments stay free on the disk, as far as history can give way
+ROOM_SEGMENTS: Final = 2  # history is deleted to keep disk space free for this many segments
 
 
 class RetainedLane(Protocol):
-    """What retention asks of a lane."""
+    """The part of a lane that retention uses."""
 
     keeps_history: bool
 
     def passed(self) -> tuple[Segment, ...]:
-        """Segments that no cursor needs, oldest first, never the active one."""
+        """Return the segments that no cursor needs, oldest first, excluding the active segment."""
         ...
 
     def delete_passed(self, count: int) -> None:
-        """Unlink the oldest of them."""
+        """Delete the oldest `count` segments that no cursor needs."""
         ...
 
     def age_ns(self, segment: Segment) -> int | None:
-        """Running time since it was sealed, None where it is not known."""
+        """Return the running time since a segment was sealed, or None if unknown."""
         ...
 
     def size_bytes(self) -> int:
-        """Of all its segments."""
+        """Return the total size of the lane's segments."""
         ...
 
     def writing(self) -> State:
-        """Whether its disk takes data."""
+        """Return the writer's state, which shows whether the disk accepts writes."""
         ...
 
 
 class ReferencedFiles(Protocol):
-    """Files that records refer to: they go with the last segment that has such a record."""
+    """Files that records refer to. Each is deleted with the last segment that refers to it."""
 
-    room_bytes: int  # that should stay free on the disk for the next one
-    leaving_bytes: int  # that will be free soon
+    room_bytes: int  # disk space to keep free for the next file
+    leaving_bytes: int  # disk space that is about to be freed
 
     def total_bytes(self) -> int:
-        """Of all of them."""
+        """Return the total size of the files."""
         ...
 
     def bytes_with(self, segment: Segment) -> int:
-        """Of those that nothing behind this segment refers to, and nothing before it was deleted with."""
+        """Return the size of the files that would be deleted together with this segment."""
         ...
 
 
 class RetentionStats(msgspec.Struct, frozen=True, kw_only=True):
-    """What is kept for history alone, and what went. Counts since start."""
+    """Statistics on retained and deleted history. Counters start at startup."""
 
-    kept_bytes: int  # in segments that every cursor passed
+    kept_bytes: int  # size of the segments that no cursor needs
     limit_bytes: int
     keep_ns: int
-    oldest_ns: int | None  # wall clock of the oldest record there is
+    oldest_ns: int | None  # wall-clock time of the oldest record
     deleted_segments: int
     deleted_bytes: int
-    gave_way_segments: int  # of them: for room on a full disk, before their time
+    gave_way_segments: int  # segments deleted early because the disk was full
     gave_way_bytes: int
 
 
 class Retention:
-    """Deletes what every cursor passed once it is too old or too much, or the disk needs the room.
+    """Deletes segments that no cursor needs when they exceed the age or size limit or the disk is nearly
+    full.
 
-    Age is running time of the journal: no step of the clock, and no time switched off, deletes anything.
-    `max_bytes` bounds the whole journal, backlog included; a backlog that needs more takes it, and history
-    goes.
-    For the owner's thread; `free_bytes` must not block.
+    Age is measured in the journal's running time, so clock steps and downtime delete nothing. `max_bytes`
+    limits the whole journal, including the backlog; a growing backlog displaces history.
+
+    Use it on the owner's thread only. `free_bytes` must not block.
     """
 
     def __init__(
@@ -99,7 +100,7 @@ class Retention:
         self._is_short = False
 
     def attach(self, lanes: Sequence[RetainedLane]) -> None:
-        """From now on these lanes delete what was passed only when told."""
+        """Start keeping history: these lanes now delete delivered segments only on request."""
         self._lanes = lanes
         for lane in lanes:
             lane.keeps_history = True
@@ -116,26 +117,26 @@ class Retention:
         self._keep_ns, self._max_bytes = keep_ns, max_bytes
 
     def enforce(self) -> None:
-        """Call it each second or so."""
+        """Delete history that exceeds the limits. Call this about once a second."""
         for lane in self._lanes:
             for segment in self._too_old(lane):
                 self._delete(lane, segment)
-        beside = 0 if self._beside is None else self._beside.total_bytes()
-        excess = sum(lane.size_bytes() for lane in self._lanes) + beside - self._max_bytes
+        referenced_bytes = 0 if self._beside is None else self._beside.total_bytes()
+        excess = sum(lane.size_bytes() for lane in self._lanes) + referenced_bytes - self._max_bytes
         while excess > 0 and (oldest := self._oldest()) is not None:
             excess -= self._size(oldest[1])
             self._delete(*oldest)
         self._make_room()
 
     def missing_bytes(self) -> int:
-        """How much more should be free on the disk."""
-        room = self._room_bytes + (0 if self._beside is None else self._beside.room_bytes)
-        missing = room if any(lane.writing() is State.FULL for lane in self._lanes) else 0
+        """Return how many more bytes of free disk space are needed."""
+        reserve_bytes = self._room_bytes + (0 if self._beside is None else self._beside.room_bytes)
+        missing = reserve_bytes if any(lane.writing() is State.FULL for lane in self._lanes) else 0
         free, leaving = self._free_bytes(), 0 if self._beside is None else self._beside.leaving_bytes
-        return missing if free is None else max(missing, room - free - leaving)
+        return missing if free is None else max(missing, reserve_bytes - free - leaving)
 
     def stats(self) -> RetentionStats:
-        """For the status."""
+        """Return the retention statistics."""
         passed = [segment for lane in self._lanes for segment in lane.passed()]
         oldest = min((segment.first_time_ns for segment in passed if segment.first_time_ns), default=None)
         return RetentionStats(
@@ -150,7 +151,10 @@ class Retention:
         )
 
     def _too_old(self, lane: RetainedLane) -> list[Segment]:
-        """One that does not say when it was sealed (its footer is damaged) is as old as the one behind it."""
+        """Return the expired segments.
+
+        A segment of unknown age (damaged footer) counts as old as the next one.
+        """
         passed = lane.passed()
         count = 0
         for number, segment in enumerate(passed, 1):
@@ -163,28 +167,33 @@ class Retention:
         return list(passed[:count])
 
     def _make_room(self) -> None:
-        """A disk that gets full takes history before it stops anything."""
+        """Delete history early when disk space is low, so that recording can continue."""
         missing = self.missing_bytes()
-        went = 0
+        freed_bytes = 0
         while missing > 0 and (oldest := self._oldest()) is not None:
             size = self._size(oldest[1])
             missing -= size
-            went += size
+            freed_bytes += size
             self._gave_way += 1
             self._gave_way_bytes += size
             self._delete(*oldest)
-        if went and not self._is_short:
+        if freed_bytes and not self._is_short:
             _log.warning(
-                "the disk gets full: history is deleted before its time", extra={"deleted_bytes": went}
+                "the disk gets full: history is deleted before its time", extra={"deleted_bytes": freed_bytes}
             )
-        self._is_short = bool(went)
+        self._is_short = bool(freed_bytes)
 
     def _oldest(self) -> tuple[RetainedLane, Segment] | None:
-        """The one sealed first; what does not say when was sealed by an older version."""
+        """Return the deletable segment that was sealed first, with its lane.
+
+        A segment of unknown age was sealed by an older version and counts as the oldest.
+        """
         first = [(lane, passed[0]) for lane in self._lanes if (passed := lane.passed())]
         never = 1 << 62
         return max(
-            first, key=lambda one: never if (age := one[0].age_ns(one[1])) is None else age, default=None
+            first,
+            key=lambda candidate: never if (age := candidate[0].age_ns(candidate[1])) is None else age,
+            default=None,
         )
 
     def _size(self, segment: Segment) -> int:

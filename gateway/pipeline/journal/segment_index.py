@@ -1,6 +1,6 @@
-"""Where things stand in a segment: chunks with the times in them, definitions, runs. Kept in its footer.
+"""The index in a segment's footer: chunks with their time ranges, definition offsets, and runs.
 
-So a reader in the middle of a segment starts there, and a question about a time reads only what can hold it.
+It lets a reader seek into a segment, and a time query read only the relevant chunks.
 """
 
 from __future__ import annotations
@@ -18,42 +18,42 @@ from gateway.disk.filesystem import File
 from gateway.disk.record import Entry, Position
 from gateway.disk.segment import Scanner, Segment
 
-CHUNK_BYTES: Final = 1 << 18  # a segment of the usual size has 64
-_ENTRY_READ_BYTES: Final = 4096  # most definitions are read at once
-_ABOUT_BYTES: Final = 1 << 18  # of a packed segment: within so many the definition stands
+CHUNK_BYTES: Final = 1 << 18  # 64 chunks in a segment of the default size
+_ENTRY_READ_BYTES: Final = 4096  # enough for most definitions in one read
+_ABOUT_BYTES: Final = 1 << 18  # how far to search for a definition in a compressed segment
 
 Span: TypeAlias = tuple[int, int]
 """(lowest, highest) time of values, ns since 1970."""
 
 ANY_TIME: Final[Span] = (-(1 << 63), (1 << 63) - 1)
-"""Of values whose clock was not to be trusted: what is dated later may lie anywhere."""
+"""The span of values recorded with an unreliable clock, whose corrected times could be anything."""
 NO_TIME: Final[Span] = (ANY_TIME[1], ANY_TIME[0])
-_OUR_DOUBT: Final = UNCERTAIN | CLOCK_NOT_SYNCHRONISED  # of all times while our clock follows no reference
+_OUR_DOUBT: Final = UNCERTAIN | CLOCK_NOT_SYNCHRONISED  # time quality while the clock is unsynchronised
 
 
 class UndatedTimes(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """Times of values some of which become others once the clock is synchronised: see `Boots.date`."""
+    """Time ranges of values, some of which are corrected once the clock is synchronised. See `Boots.date`."""
 
     epoch: int
-    fixed: Span  # of those that stay as they are
-    received: Span  # of the others, until they are dated
-    running: Span  # of the others, by the running time of their boot
+    fixed: Span  # values that need no correction
+    received: Span  # uncorrected times of the other values
+    running: Span  # the same values, in time since boot
 
 
 class Chunk(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """Records from `offset` on; all data records in it are above `after`."""
+    """A block of records that starts at `offset`. All its data records have positions above `after`."""
 
     offset: int
     after: Position
-    low_ns: int  # of the values in it: the device's time where there is one, else ours
+    low_ns: int  # lowest value timestamp: device time if available, otherwise gateway time
     high_ns: int
     doubt: UndatedTimes | None = (
-        None  # then the two above are `ANY_TIME`, unless `SegmentIndex.dated` said more
+        None  # if set, the bounds are `ANY_TIME` until `SegmentIndex.dated` narrows them
     )
 
 
 class Run(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """One epoch in one segment, by our wall clock: first and last sign of life."""
+    """The wall-clock times of the first and last activity of one epoch in one segment."""
 
     epoch: int
     first_ns: int
@@ -61,21 +61,24 @@ class Run(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class SegmentIndex(msgspec.Struct, array_like=True, frozen=True):
-    """Of one segment. Offsets are hints: whoever uses one looks whether a sound record stands there."""
+    """The index of one segment. Offsets are hints: the caller must check that a valid record is there."""
 
     chunks: tuple[Chunk, ...]
-    layouts: tuple[tuple[int, int], ...]  # (id as a number, offset of its definition); again in each run
+    layouts: tuple[tuple[int, int], ...]  # (numeric ID, definition offset); repeated in each run
     streams: tuple[tuple[int, int], ...]  # (tag, offset of its definition)
     runs: tuple[Run, ...]
 
     def settled(self, segment: Segment) -> SegmentIndex:
-        """With the offsets in the file, where they were planned and its records are packed."""
+        """Return the index with logical offsets converted to file offsets, if the segment is compressed."""
         if not segment.packed:
             return self
         at = segment.physical
         return SegmentIndex(
             tuple(
-                [Chunk(at(one.offset), one.after, one.low_ns, one.high_ns, one.doubt) for one in self.chunks]
+                [
+                    Chunk(at(chunk.offset), chunk.after, chunk.low_ns, chunk.high_ns, chunk.doubt)
+                    for chunk in self.chunks
+                ]
             ),
             tuple([(key, at(offset)) for key, offset in self.layouts]),
             tuple([(key, at(offset)) for key, offset in self.streams]),
@@ -83,30 +86,35 @@ class SegmentIndex(msgspec.Struct, array_like=True, frozen=True):
         )
 
     def dated(self, started_ns: Callable[[int], int | None]) -> SegmentIndex:
-        """With what is known now of doubtful times. `started_ns(epoch)`: when its boot began, or None."""
-        if not any(one.doubt is not None for one in self.chunks):
+        """Return the index with unreliable times corrected where possible.
+
+        `started_ns(epoch)` returns the boot time for an epoch, or None.
+        """
+        if not any(chunk.doubt is not None for chunk in self.chunks):
             return self
         chunks: list[Chunk] = []
-        for one in self.chunks:
-            if (doubt := one.doubt) is None:
-                chunks.append(one)
+        for chunk in self.chunks:
+            if (undated := chunk.doubt) is None:
+                chunks.append(chunk)
                 continue
-            low_ns, high_ns = doubt.received
-            start_ns = started_ns(doubt.epoch)
+            low_ns, high_ns = undated.received
+            start_ns = started_ns(undated.epoch)
             if start_ns is not None and low_ns <= high_ns:
-                low_ns, high_ns = start_ns + doubt.running[0], start_ns + doubt.running[1]
-            low_ns, high_ns = min(low_ns, doubt.fixed[0]), max(high_ns, doubt.fixed[1])
-            chunks.append(Chunk(one.offset, one.after, low_ns, high_ns, doubt))
+                low_ns, high_ns = start_ns + undated.running[0], start_ns + undated.running[1]
+            low_ns, high_ns = min(low_ns, undated.fixed[0]), max(high_ns, undated.fixed[1])
+            chunks.append(Chunk(chunk.offset, chunk.after, low_ns, high_ns, undated))
         return SegmentIndex(tuple(chunks), self.layouts, self.streams, self.runs)
 
     def seek(self, position: Position) -> Chunk | None:
-        """The chunk behind whose beginning everything above `position` stands; None for the start."""
-        place = bisect_right(self.chunks, position, key=lambda chunk: chunk.after)
-        return self.chunks[place - 1] if place else None
+        """Return the chunk from which to read all records above `position`, or None for the start of the
+        segment.
+        """
+        index = bisect_right(self.chunks, position, key=lambda chunk: chunk.after)
+        return self.chunks[index - 1] if index else None
 
 
 def value_times(source: Times, time_quality: Quality | tuple[Quality, ...], received_ns: int) -> Span:
-    """Between which times the values of a batch lie."""
+    """Return the lowest and highest timestamp of a batch's values."""
     if time_quality and time_quality != SPAN_START:
         return ANY_TIME
     if source is None:
@@ -124,7 +132,7 @@ def times_and_doubt(
     monotonic_ns: int,
     epoch: int,
 ) -> tuple[Span, UndatedTimes | None]:
-    """What `SegmentIndexBuilder.add_batch` is told of the times of a batch."""
+    """Return a batch's time span and undated times, as `SegmentIndexBuilder.add_batch` expects them."""
     span = value_times(source, time_quality, received_ns)
     if span is not ANY_TIME:
         return span, None
@@ -144,43 +152,45 @@ def doubtful_times(
     monotonic_ns: int,
     epoch: int,
 ) -> UndatedTimes:
-    """For a batch of which `value_times` cannot tell: which values `Boots.date` will move, and how."""
+    """Return the time ranges that `Boots.date` will and will not correct, for a batch whose span is
+    `ANY_TIME`.
+    """
     if isinstance(time_quality, tuple):
         times = source if isinstance(source, tuple) else (source,) * len(time_quality)
-        own = [time for time in times if time is not None]
+        fixed_times = [time for time in times if time is not None]
         is_moved = monotonic_ns > 0 and any(
-            time is None and bool(one & CLOCK_NOT_SYNCHRONISED)
-            for one, time in zip(time_quality, times, strict=True)
+            time is None and bool(flags & CLOCK_NOT_SYNCHRONISED)
+            for flags, time in zip(time_quality, times, strict=True)
         )
-        if len(own) < len(times) and not is_moved:
-            own.append(received_ns)
-        fixed = (min(own), max(own)) if own else NO_TIME
+        if len(fixed_times) < len(times) and not is_moved:
+            fixed_times.append(received_ns)
+        fixed = (min(fixed_times), max(fixed_times)) if fixed_times else NO_TIME
         received = (received_ns, received_ns) if is_moved else NO_TIME
     else:
-        whole = value_times(source, 0, received_ns)
+        span = value_times(source, 0, received_ns)
         is_moved = bool(monotonic_ns and time_quality & CLOCK_NOT_SYNCHRONISED) and (
             source is None or bool(time_quality & SPAN_START)
         )
-        fixed, received = (NO_TIME, whole) if is_moved else (whole, NO_TIME)
+        fixed, received = (NO_TIME, span) if is_moved else (span, NO_TIME)
     by_ns = monotonic_ns - received_ns
     running = (received[0] + by_ns, received[1] + by_ns) if is_moved else NO_TIME
     return UndatedTimes(epoch, fixed, received, running)
 
 
-def _both(one: Span, other: Span) -> Span:
-    return min(one[0], other[0]), max(one[1], other[1])
+def _both(span: Span, other: Span) -> Span:
+    return min(span[0], other[0]), max(span[1], other[1])
 
 
 class SegmentIndexBuilder:
-    """Fed with every record of a segment in order, on one thread; `build` may be called on any."""
+    """Builds a segment index. Add every record in order from one thread; `build` is thread-safe."""
 
     def __init__(self) -> None:
         self._closed: list[Chunk] = []
         self._open: tuple[int, Position, int, int, UndatedTimes | None] | None = None
         self._layouts: list[tuple[int, int]] = []
         self._streams: list[tuple[int, int]] = []
-        self._runs: tuple[Run, ...] = ()  # but for the last, which is told of with each record
-        self._epoch = 0  # 0: there is none
+        self._runs: tuple[Run, ...] = ()  # finished runs; the current run is in the fields below
+        self._epoch = 0  # 0 if no run has started
         self._first_ns = 0
         self._last_ns = 0
 
@@ -193,9 +203,10 @@ class SegmentIndexBuilder:
         wall_ns: int,
         doubt: UndatedTimes | None = None,
     ) -> None:
-        """A data record begins at `offset`; `after`: the position before it. And what `add_life` is told.
+        """Index a data record at `offset` that follows position `after`, and record activity as `add_life`
+        does.
 
-        `doubt`: where `span` is `ANY_TIME`.
+        Pass `doubt` if `span` is `ANY_TIME`.
         """
         if epoch == self._epoch:
             self._last_ns = wall_ns
@@ -214,23 +225,26 @@ class SegmentIndexBuilder:
             self._open = (offset, after, *span, None)
 
     def add_batches(self, offset: int, after: Position, batches: Sequence[Batch]) -> None:
-        """As `add_batch`, for some of one epoch that stand one behind the other."""
+        """Like `add_batch`, but for consecutive batches of one epoch."""
         if not self._widen(offset, batches):
             for batch in batches:
-                span, doubt = _times_of(batch)
-                self.add_batch(offset, after, span, batch.epoch, batch.received_ns, doubt)
+                span, undated = _times_of(batch)
+                self.add_batch(offset, after, span, batch.epoch, batch.received_ns, undated)
 
     def _widen(self, offset: int, batches: Sequence[Batch]) -> bool:
-        """Take scans into the open chunk, quickly. False where their times need a closer look."""
+        """Fast path: extend the open chunk with polled batches.
+
+        Return False if their times need the slow path.
+        """
         chunk, epoch = self._open, batches[0].epoch
         if chunk is None or epoch != self._epoch or offset - chunk[0] >= CHUNK_BYTES:
             return False
-        doubt = chunk[4]
-        if doubt is None:
+        undated = chunk[4]
+        if undated is None:
             quality, (low_ns, high_ns), (began_ns, ran_ns) = 0, chunk[2:4], ANY_TIME
         else:
-            quality, (low_ns, high_ns), (began_ns, ran_ns) = _OUR_DOUBT, doubt.received, doubt.running
-            if doubt.epoch != epoch or began_ns <= 0:
+            quality, (low_ns, high_ns), (began_ns, ran_ns) = _OUR_DOUBT, undated.received, undated.running
+            if undated.epoch != epoch or began_ns <= 0:
                 return False
         for batch in batches:
             now_ns, running_ns = batch.received_ns, batch.monotonic_ns
@@ -238,42 +252,48 @@ class SegmentIndexBuilder:
                 return False
             if now_ns < low_ns or running_ns < began_ns:
                 return False
-            high_ns = now_ns if now_ns > high_ns else high_ns  # noqa: FURB136 - a sixth of the time of `max`
+            high_ns = now_ns if now_ns > high_ns else high_ns  # noqa: FURB136 - six times as fast as `max`
             ran_ns = running_ns if running_ns > ran_ns else ran_ns  # noqa: FURB136 - as above
-        if doubt is None:
+        if undated is None:
             self._open = (chunk[0], chunk[1], low_ns, high_ns, None)
         else:
-            self._open = (*chunk[:4], UndatedTimes(epoch, doubt.fixed, (low_ns, high_ns), (began_ns, ran_ns)))
+            self._open = (
+                *chunk[:4],
+                UndatedTimes(epoch, undated.fixed, (low_ns, high_ns), (began_ns, ran_ns)),
+            )
         self._last_ns = batches[-1].received_ns
         return True
 
-    def _add_doubtful(self, offset: int, after: Position, span: Span, doubt: UndatedTimes | None) -> None:
-        """What is open has doubtful times, or gets some: of one boot only, which dates them together."""
-        chunk, new = self._open, doubt or UndatedTimes(self._epoch, span, NO_TIME, NO_TIME)
+    def _add_doubtful(self, offset: int, after: Position, span: Span, undated: UndatedTimes | None) -> None:
+        """Add a record when it or the open chunk has unreliable times.
+
+        A chunk holds such times from one boot only, so that they can be corrected together.
+        """
+        chunk, new = self._open, undated or UndatedTimes(self._epoch, span, NO_TIME, NO_TIME)
         if chunk is not None:
-            known = chunk[4] or UndatedTimes(new.epoch, (chunk[2], chunk[3]), NO_TIME, NO_TIME)
-            if known.epoch == new.epoch and offset - chunk[0] < CHUNK_BYTES:
-                both = UndatedTimes(
+            existing = chunk[4] or UndatedTimes(new.epoch, (chunk[2], chunk[3]), NO_TIME, NO_TIME)
+            if existing.epoch == new.epoch and offset - chunk[0] < CHUNK_BYTES:
+                merged = UndatedTimes(
                     new.epoch,
-                    _both(known.fixed, new.fixed),
-                    _both(known.received, new.received),
-                    _both(known.running, new.running),
+                    _both(existing.fixed, new.fixed),
+                    _both(existing.received, new.received),
+                    _both(existing.running, new.running),
                 )
-                self._open = (chunk[0], chunk[1], *ANY_TIME, both)
+                self._open = (chunk[0], chunk[1], *ANY_TIME, merged)
                 return
             self._closed.append(Chunk(*chunk))
-        self._open = (offset, after, *span, doubt)
+        self._open = (offset, after, *span, undated)
 
     def add_layout(self, layout_id: bytes, offset: int) -> None:
-        """A layout is defined there."""
+        """Record the offset of a layout definition."""
         self._layouts.append((int.from_bytes(layout_id, "little"), offset))
 
     def add_stream(self, tag: int, offset: int) -> None:
-        """A stream is defined there."""
+        """Record the offset of a stream definition."""
         self._streams.append((tag, offset))
 
     def add_life(self, epoch: int, wall_ns: int) -> None:
-        """The gateway ran, and its clock said so."""
+        """Record that the gateway was running at wall-clock time `wall_ns`."""
         if epoch != self._epoch:
             self._runs = self._all_runs()
             self._epoch, self._first_ns = epoch, wall_ns
@@ -285,7 +305,7 @@ class SegmentIndexBuilder:
         return (*self._runs, Run(self._epoch, self._first_ns, self._last_ns))
 
     def build(self) -> SegmentIndex:
-        """As of now; never less than what was committed before the call."""
+        """Return a snapshot of the index that covers at least everything committed before the call."""
         chunk = self._open
         closed = tuple(self._closed)
         if chunk is not None and not (closed and closed[-1].offset >= chunk[0]):
@@ -296,29 +316,29 @@ class SegmentIndexBuilder:
 def defined_at(
     file: File, offsets: tuple[tuple[int, int], ...], key: int, *, before: int, salt: int
 ) -> Iterator[Entry]:
-    """Sound definitions near where those of `key` stand before an offset, its own among them.
+    """Yield the valid definitions at or near the indexed offsets of `key`, including its own.
 
-    One that stands behind a record is never taken for it. Raises `OSError`.
+    Only definitions located before the offset `before` are yielded. Raises `OSError`.
     """
-    for known, offset in offsets:
-        if known != key or offset >= before:
+    for indexed_key, offset in offsets:
+        if indexed_key != key or offset >= before:
             continue
         entry = entry_at(file, offset, salt)
         if entry is not None and entry.type != record.BLOCK and not entry.stream:
             yield entry
-        elif entry is not None:  # packed, or known only about
+        elif entry is not None:  # compressed block, or the offset is approximate
             yield from _controls(file, offset, min(before, offset + _ABOUT_BYTES), salt)
 
 
 def _controls(file: File, offset: int, limit: int, salt: int) -> Iterator[Entry]:
     scanner = Scanner(file, name="", salt=salt, after=(0, 0), offset=offset)
     while scanner.offset < limit and not scanner.damage:
-        found = scanner.read(file.size(), _ENTRY_READ_BYTES)
-        yield from (entry for entry in found if not entry.stream and entry.offset < limit)
+        entries = scanner.read(file.size(), _ENTRY_READ_BYTES)
+        yield from (entry for entry in entries if not entry.stream and entry.offset < limit)
 
 
 def entry_at(file: File, offset: int, salt: int) -> Entry | None:
-    """The sound record at `offset`; None where none stands there. Raises `OSError`."""
+    """Return the valid record at `offset`, or None if there is none. Raises `OSError`."""
     data = file.pread(_ENTRY_READ_BYTES, offset)
     length = record.length_at(data, 0)
     if length is None:

@@ -1,4 +1,4 @@
-"""How a journal trades latency, wear and memory."""
+"""Journal settings that trade off latency, flash wear and memory."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ from gateway.pipeline.journal.acknowledged import RANGES_MAX
 
 
 class JournalSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """Per lane."""
+    """Tuning settings that apply to each lane of the journal."""
 
-    commit_interval_ms: int = 20  # at most one commit in this time; the first after a pause goes at once
-    group_bytes: int = 1 << 20  # this much waiting is committed without waiting for the interval
-    segment_bytes: int = 16 << 20  # what is deleted at once when every cursor has passed it
-    segment_age_ms: int = 3_600_000  # a segment with data is sealed after this running time at the latest
-    buffer_bytes_max: int = 8 << 20  # accepted and not yet on disk: above it the journal pushes back
-    full_retry_ms: int = 1000  # how often a full disk is tried again
-    cursor_with_values_ms: int = 900  # changed cursors go to disk with values this often: no sync more
-    cursor_save_ms: int = 1000  # and by themselves after this time; a crash delivers so much again
-    precise_save_ms: int = 200  # instead of both, where a cursor is precise
+    commit_interval_ms: int = 20  # minimum time between commits; the first after a pause is immediate
+    group_bytes: int = 1 << 20  # commit early once this many bytes are pending
+    segment_bytes: int = 16 << 20  # segment size; disk space is freed in whole segments
+    segment_age_ms: int = 3_600_000  # maximum running time before a non-empty segment is sealed
+    buffer_bytes_max: int = 8 << 20  # unwritten bytes above which the journal applies backpressure
+    full_retry_ms: int = 1000  # retry interval when the disk is full
+    cursor_with_values_ms: int = 900  # interval for saving changed cursors with values, with no extra sync
+    cursor_save_ms: int = 1000  # interval for saving cursors alone; this much is redelivered after a crash
+    precise_save_ms: int = 200  # replaces both intervals for a precise cursor
     cursor_ranges_max: int = RANGES_MAX  # acknowledged ranges kept above a cursor's low mark
-    mark_ms: int = 60_000  # how exact ages are
+    mark_ms: int = 60_000  # resolution of record ages
     compression: Compression = Compression.NONE
-    waits_for_turn: bool = False  # one commit for all that came in together, also without an interval
+    waits_for_turn: bool = False  # group writes of one event loop iteration, even with no interval
 
     def log(self) -> LogSettings:
-        """What the disk needs to know of it."""
+        """Return the settings for the underlying disk log."""
         return LogSettings(
             commit_interval_ms=self.commit_interval_ms,
             group_bytes=self.group_bytes,
@@ -40,5 +40,5 @@ class JournalSettings(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def mark_bytes(self) -> int:
-        """How exact byte bounds are."""
+        """The resolution of byte limits."""
         return max(1, self.segment_bytes // 16)

@@ -1,4 +1,4 @@
-"""What is known of one point in one span. Its size does not depend on the number of values."""
+"""Aggregates of one point over one span. Their size does not depend on the number of values."""
 
 from __future__ import annotations
 
@@ -40,13 +40,13 @@ class Summary:
     def __init__(self, functions: Sequence[Function]) -> None:
         self.functions: Final = functions
         self.count = self.not_good = 0  # recorded values
-        self.good_ns = self.number_ns = 0  # how long a good value held, and a good number
+        self.good_ns = self.number_ns = 0  # time covered by good values, and by good numeric values
         self.area = 0.0  # value times ns
         self.minimum: float | None = None
         self.maximum: float | None = None
-        self.first: Value = None  # of the good recorded values
+        self.first: Value = None  # first good recorded value
         self.last: Value = None
-        self.held: Value = None  # the first good value that held
+        self.held: Value = None  # the first good value in effect during the span
         self.states: list[State] = [None] * len(functions)
 
     def record(self, sample: Sample, *, is_late: bool) -> None:
@@ -64,8 +64,12 @@ class Summary:
         if self.functions:
             self._fold(sample.value, number, sample.time_ns, is_late=is_late)
 
-    def hold(self, sample: Sample, start_ns: int, end_ns: int, following: Sample | None) -> None:  # noqa: ARG002 - for subclasses that interpolate
-        """Add a part of the span in which a value held. `following` replaced it without a gap."""
+    # for subclasses that interpolate
+    def hold(self, sample: Sample, start_ns: int, end_ns: int, following: Sample | None) -> None:  # noqa: ARG002
+        """Add an interval during which a value was in effect.
+
+        `following` is the sample that directly replaced it.
+        """
         if not is_usable(sample):
             return
         if not self.good_ns:

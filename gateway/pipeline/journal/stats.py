@@ -1,4 +1,4 @@
-"""What a journal says of itself."""
+"""Journal statistics."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from gateway.pipeline.journal.retention import RetentionStats
 
 
 class CursorStats(msgspec.Struct, frozen=True, kw_only=True):
-    """One cursor. `lag_bytes` and `dropped_records` are never too low."""
+    """Statistics of one cursor. `lag_bytes` and `dropped_records` are upper bounds."""
 
     name: str
     is_configured: bool
@@ -27,7 +27,7 @@ class CursorStats(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LaneStats(msgspec.Struct, frozen=True, kw_only=True):
-    """One lane. Latencies are of the last commits: write, sync, and where one began, the new segment."""
+    """Statistics of one lane. Latencies cover recent commits, including write, sync and segment creation."""
 
     name: str
     state: State
@@ -40,26 +40,26 @@ class LaneStats(msgspec.Struct, frozen=True, kw_only=True):
     waiting_bytes_max: int
     commits: int
     written_bytes: int
-    commits_ns: int  # that all of them took
-    commit_p99_ns: int  # 0 before the first
+    commits_ns: int  # total time spent in commits
+    commit_p99_ns: int  # 0 before the first commit
     cursors: tuple[CursorStats, ...]
 
 
 class JournalStats(msgspec.Struct, frozen=True, kw_only=True):
-    """All of it."""
+    """Statistics of the whole journal."""
 
     epoch: int
     lanes: tuple[LaneStats, ...]
-    quarantined: tuple[Damage, ...]  # the last ones
+    quarantined: tuple[Damage, ...]  # the most recent damaged ranges
     quarantined_ranges: int
     quarantined_bytes: int
     is_blocked: bool
-    free_bytes: int | None  # None where the disk does not say
-    history: RetentionStats | None = None  # None where nothing is kept for it
+    free_bytes: int | None  # None if free disk space is unknown
+    history: RetentionStats | None = None  # None if history is disabled
 
 
 def lane_stats(lane: Lane) -> LaneStats:
-    """Taken on the owner's thread."""
+    """Return a lane's statistics. Call this on the owner's thread."""
     writer, segments = lane.log.writer, lane.log.segments()
     latencies = sorted(writer.latencies_ns)
     return LaneStats(

@@ -1,8 +1,7 @@
-"""A backlog made thinner: of the values of each tag every n-th is kept, and what must not be lost of them.
+"""Backlog thinning: keeps every n-th value of each tag, plus the values that must not be lost.
 
-Kept besides are each value whose quality differs from the one before, the last value of each tag in what is
-rewritten (so that a tag that changes seldom does not end on an old value), and every event. A value behind
-others that were taken out says how many they were.
+Those are quality changes, all events, and each tag's last value in the rewritten segments (so that a rarely
+changing tag does not end on a stale value). A retained value records how many were removed before it.
 """
 
 from __future__ import annotations
@@ -27,41 +26,42 @@ from gateway.pipeline.journal.codec import RecordType, SegmentNote, StoredBatch
 from gateway.pipeline.journal.lane_index import note_entry
 from gateway.pipeline.journal.segment_index import SegmentIndexBuilder
 
-FACTOR_MAX: Final = 1024  # of so many values one is kept at least; beyond it the oldest are dropped
+FACTOR_MAX: Final = 1024  # maximum thinning factor; beyond it the oldest records are dropped
 
 
 class Task(msgspec.Struct, frozen=True, kw_only=True):
-    """What shall become of some segments. Made on the owner's thread, carried out on another."""
+    """A thinning job for some segments. Created on the owner's thread and run on a worker thread."""
 
     directory: Path
     lane: int
     salt: int
     sources: tuple[Segment, ...]
-    streams: Mapping[str, int]  # what to thin → of how many values one is kept
-    steps: Mapping[str, Mapping[int, int]]  # for each of them: segment index → the factor that is still to do
-    passed: Mapping[int, tuple[Position, tuple[Range, ...]]]  # tag → low mark and ranges wanted by nobody
+    streams: Mapping[str, int]  # stream → overall factor n (keep one value in n)
+    steps: Mapping[str, Mapping[int, int]]  # stream → segment number → factor still to apply
+    # stream tag → low mark and ranges that no cursor needs
+    passed: Mapping[int, tuple[Position, tuple[Range, ...]]]
     created_ns: int
     compression: Compression
-    elapsed_ns: int  # of the last source
+    elapsed_ns: int  # running time of the last source segment
 
 
 class Thinned(msgspec.Struct, frozen=True, kw_only=True):
-    """What it was made into."""
+    """The result of a thinning job."""
 
     task: Task
     segment: Segment
-    records: Mapping[str, int]  # taken out, by stream; those that nobody wanted too
-    values: Mapping[str, int]  # taken out of what somebody wanted, by stream
+    records: Mapping[str, int]  # removed records by stream, including those that no cursor needed
+    values: Mapping[str, int]  # removed values that a cursor still needed, by stream
     damage: tuple[Damage, ...]
 
     @property
     def saved_bytes(self) -> int:
-        """Less on the disk than before."""
+        """The disk space saved, in bytes."""
         return sum(segment.size for segment in self.task.sources) - self.segment.size
 
 
 class _Tag:
-    """What was seen of the values of one (stream, layout): a list for each fact, by column."""
+    """Thinning state for one (stream, layout) pair. Each dict is keyed by column."""
 
     __slots__ = ("count", "last", "missing", "quality")
 
@@ -73,18 +73,19 @@ class _Tag:
 
 
 class Thinner:
-    """Carries one task out: `look` at everything first, then `thin` everything again."""
+    """Runs one thinning job in two passes over the same entries: `look`, then `thin`."""
 
     def __init__(self, task: Task) -> None:
         self._task = task
         self._tags: dict[tuple[int, bytes], _Tag] = {}
         self._names: dict[int, str] = {}
         self._factor: dict[tuple[int, int], int] = {}  # (segment index, tag) → factor
-        self._used: set[bytes] = set()  # layouts of what is kept
-        self._last: dict[int, int] = {}  # type → number of the last record of those that say all anew
+        self._used: set[bytes] = set()  # layout IDs of the retained records
+        # record type → number of its last record, which supersedes earlier ones
+        self._last: dict[int, int] = {}
         self._builder = SegmentIndexBuilder()
         self._defined: set[tuple[int, bytes]] = set()
-        self.kept: Counter[int] = Counter()  # records by tag
+        self.kept: Counter[int] = Counter()  # retained records by stream tag
         self.records: Counter[str] = Counter()
         self.values: Counter[str] = Counter()
         for name, steps in task.steps.items():
@@ -93,7 +94,7 @@ class Thinner:
                 self._factor[index, codec.stream_tag(name)] = factor
 
     def look(self, entries: Iterable[tuple[Segment, Entry]]) -> None:
-        """First pass: what is the last of its kind."""
+        """First pass: find the last record for each column and each state record type."""
         for number, (segment, entry) in enumerate(entries):
             if not entry.stream:
                 if entry.type in (RecordType.CURSORS, RecordType.BOOTS):
@@ -110,12 +111,12 @@ class Thinner:
             seen = self._tags.setdefault((entry.stream, layout_id), _Tag())
             try:
                 columns = codec.stored_columns(entry.body)
-            except (msgspec.DecodeError, ValueError):  # kept as it is: who reads it says what is wrong
+            except (msgspec.DecodeError, ValueError):  # left unchanged; the reader reports the error
                 continue
             seen.last.update(dict.fromkeys(columns, number))
 
     def thin(self, entries: Iterable[tuple[Segment, Entry]]) -> Iterator[Entry]:
-        """Second pass over the same: what is left."""
+        """Second pass: yield the entries that are retained."""
         for number, (segment, entry) in enumerate(entries):
             if not entry.stream:
                 if self._is_needed(entry, number):
@@ -132,20 +133,20 @@ class Thinner:
                 self.records[self._name(entry.stream)] += 1
 
     def placed(self, entry: Entry) -> None:
-        """It stands there."""
+        """Index an entry that was written to the new segment."""
         note_entry(self._builder, entry)
 
     def note(self, segment: Segment) -> bytes:
-        """For the footer of what was made."""
+        """Return the encoded footer of the new segment."""
         task = self._task
         counts = {self._name(tag): count for tag, count in self.kept.items()}
-        places = self._builder.build().settled(segment)
-        return codec.encode_note(SegmentNote(task.elapsed_ns, counts, places, dict(task.streams)))
+        segment_index = self._builder.build().settled(segment)
+        return codec.encode_note(SegmentNote(task.elapsed_ns, counts, segment_index, dict(task.streams)))
 
     def _learn(self, entry: Entry) -> None:
         try:
             tag, name = codec.decode_stream(entry.body)
-        except ValueError:  # who reads it says what is wrong
+        except ValueError:  # left unchanged; the reader reports the error
             return
         self._names[tag] = name
 
@@ -162,7 +163,8 @@ class Thinner:
         if entry.type == RecordType.LAYOUT and entry.body[: codec.LAYOUT_ID_BYTES] not in self._used:
             return False
         if entry.type in (RecordType.LAYOUT, RecordType.STREAM, RecordType.EPOCH):
-            is_epoch = entry.type == RecordType.EPOCH  # the first one says who wrote
+            # keep each epoch's first record, which identifies the writer
+            is_epoch = entry.type == RecordType.EPOCH
             key = (entry.type, entry.position[0].to_bytes(4) if is_epoch else entry.body)
             if key in self._defined:
                 return False
@@ -170,7 +172,7 @@ class Thinner:
         return True
 
     def _thin_batch(self, entry: Entry, factor: int, number: int) -> bool:
-        """Whether anything of it is left; changes the entry's body."""
+        """Thin a batch in place and return whether any values remain."""
         seen = self._tags[entry.stream, entry.body[: codec.LAYOUT_ID_BYTES]]
 
         def choose(stored: StoredBatch) -> tuple[list[int], tuple[int, ...]]:
@@ -189,7 +191,7 @@ class Thinner:
 
 
 def _choose(stored: StoredBatch, seen: _Tag, factor: int, number: int) -> tuple[list[int], tuple[int, ...]]:
-    """The rows that stay and how many values are missing before each."""
+    """Return the rows to keep and the number of values removed before each."""
     is_event = stored.kind is Kind.EVENT or stored.cause is Cause.EVENT
     quality, already = stored.quality, stored.missing
     count, last, qualities, missing = seen.count, seen.last, seen.quality, seen.missing
@@ -197,38 +199,40 @@ def _choose(stored: StoredBatch, seen: _Tag, factor: int, number: int) -> tuple[
     rows: list[int] = []
     before: list[int] = []
     for row, column in enumerate(columns):
-        own = quality[row] if isinstance(quality, tuple) else quality
-        gone = already[row] if isinstance(already, tuple) else already
+        row_quality = quality[row] if isinstance(quality, tuple) else quality
+        already_missing = already[row] if isinstance(already, tuple) else already
         nth = count.get(column, 0)
         count[column] = nth + 1
-        if is_event or not nth % factor or qualities.get(column) != own or last[column] == number:
+        if is_event or not nth % factor or qualities.get(column) != row_quality or last[column] == number:
             rows.append(row)
-            before.append(missing.pop(column, 0) + gone)
+            before.append(missing.pop(column, 0) + already_missing)
         else:
-            missing[column] = missing.get(column, 0) + gone + 1
-        qualities[column] = own
+            missing[column] = missing.get(column, 0) + already_missing + 1
+        qualities[column] = row_quality
     return rows, tuple(before)
 
 
 class Stopped(Exception):
-    """Nobody waits for it any more; nothing was changed."""
+    """Thinning was cancelled. Nothing was changed."""
 
 
 def thin(filesystem: FileSystem, task: Task, *, is_stopping: Callable[[], bool] = lambda: False) -> Thinned:
-    """Carry it out. Blocking, on no thread that anybody waits for, and given up once `is_stopping()`.
+    """Run a thinning job. Blocking: call it in a background thread.
 
-    Raises `OSError`, also where the disk does not read the same twice, and `Stopped`.
+    Raises `Stopped` once `is_stopping()` returns true, and `OSError` on I/O errors or if the two passes read
+    different data.
     """
     damage: list[Damage] = []
-    again: list[Damage] = []
+    second_damage: list[Damage] = []
     thinner = Thinner(task)
 
-    def entries(found: list[Damage]) -> Iterator[tuple[Segment, Entry]]:
-        for pair in read(filesystem, task.sources, lambda _, one: found.append(one)):
+    def entries(damage_list: list[Damage]) -> Iterator[tuple[Segment, Entry]]:
+        for pair in read(filesystem, task.sources, lambda _, damaged: damage_list.append(damaged)):
             if is_stopping():
                 raise Stopped
             yield pair
-        if found is again and again != damage:  # else a value that only one pass saw would be lost unsaid
+        # a value seen by only one pass would be lost silently
+        if damage_list is second_damage and second_damage != damage:
             raise OSError(errno.EIO, f"{task.sources[0].path}: reads differently each time")
 
     thinner.look(entries(damage))
@@ -236,7 +240,7 @@ def thin(filesystem: FileSystem, task: Task, *, is_stopping: Callable[[], bool] 
         filesystem,
         task.directory,
         task.sources,
-        thinner.thin(entries(again)),
+        thinner.thin(entries(second_damage)),
         lane=task.lane,
         salt=task.salt,
         created_ns=task.created_ns,

@@ -26,7 +26,7 @@ from gateway.pipeline.translate.document_zone import SourceZone
 _DERIVED_UUID: Final = re.compile(rb"[0-9a-f]{8}-[0-9a-f]{4}-5[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}")
 _LAST_DIGIT_OF_TIME: Final = re.compile(r"\d{4}[-\dT:.]*(\d)(?:Z|[+-]\d\d:?\d\d)", re.ASCII)
 _LAST_CHARACTER: Final = re.compile(r".*([^\W_])", re.DOTALL)
-_OTHER_CODES_MAX: Final = 8  # tried from each table that has a value
+_OTHER_CODES_MAX: Final = 8  # alternative codes tried from each table that contains the value
 
 
 class Outcome(Enum):
@@ -51,7 +51,7 @@ class _IgnoredEntry:
     def __init__(self, entry: IgnoredPlaces) -> None:
         self.why: Final = entry.why
         self._patterns: Final = [PlacePattern(text) for text in entry.patterns()]
-        self._when: Final = [(PlacePattern(place), texts) for place, texts in entry.when.items()]
+        self._when: Final = [(PlacePattern(pattern), texts) for pattern, texts in entry.when.items()]
         self._matched: Final[dict[tuple[Step, ...], bool]] = {}
 
     def matches(self, value: PopulatedValue, others: Sequence[PopulatedValue]) -> bool:
@@ -59,18 +59,21 @@ class _IgnoredEntry:
         if steps not in self._matched:
             self._matched[steps] = any(pattern.matches(steps) for pattern in self._patterns)
         return self._matched[steps] and all(
-            any(text in texts for text in _texts_at(place, value, others)) for place, texts in self._when
+            any(text in texts for text in _texts_at(pattern, value, others)) for pattern, texts in self._when
         )
 
 
-def _texts_at(place: PlacePattern, value: PopulatedValue, others: Sequence[PopulatedValue]) -> list[str]:
-    """Return the texts that a condition compares. A place without values has the empty text."""
-    texts = [other.text for other in others if _is_near(other, value) and place.matches(other.steps)]
+def _texts_at(pattern: PlacePattern, value: PopulatedValue, others: Sequence[PopulatedValue]) -> list[str]:
+    """Return the texts that a condition compares. A field without values yields the empty string."""
+    texts = [other.text for other in others if _is_near(other, value) and pattern.matches(other.steps)]
     return texts if texts or not others else [""]  # without `others`, nothing is known to be empty
 
 
 def _is_near(other: PopulatedValue, value: PopulatedValue) -> bool:
-    """A condition on the value's own type of segment applies only to the value's own segment."""
+    """Return whether a condition on `value` may inspect `other`.
+
+    A condition on the value's own segment type applies only to the value's own segment.
+    """
     return other.steps[0] == value.steps[0] or other.steps[0].name != value.steps[0].name
 
 
@@ -79,7 +82,7 @@ class MapCoverage:
 
     def __init__(
         self,
-        one: DocumentMap,
+        document_map: DocumentMap,
         *,
         zone: SourceZone | None = None,
         systems: Mapping[str, str] = NO_SYSTEMS,
@@ -87,16 +90,17 @@ class MapCoverage:
     ) -> None:
         """`zone` is the source's time zone, by default UTC. Raises `GatewayError`."""
         self.translator: Final = document_translator(
-            one, gateway="gw1", site="site", systems=systems, patients=patients
+            document_map, gateway="gw1", site="site", systems=systems, patients=patients
         )
         kind: object = self.translator.kind
         if not isinstance(kind, ListingKind):
             raise GatewayError(
-                f"{one.path.stem}: cannot list the values of documents of type {one.read.type}"
+                f"{document_map.path.stem}: cannot list the values of documents of "
+                f"type {document_map.read.type}"
             )
         self._kind: Final = kind
         self._zone: Final = zone or SourceZone("UTC")
-        self._ignored: Final = [_IgnoredEntry(entry) for entry in one.shared.ignored]
+        self._ignored: Final = [_IgnoredEntry(entry) for entry in document_map.shared.ignored]
         spec = self.translator.spec
         self._code_lists: Final = [
             *map(list, spec.tables.values()),
@@ -114,7 +118,7 @@ class MapCoverage:
     def check(self, data: bytes, values: Iterable[PopulatedValue] | None = None) -> list[Finding]:
         """Return the outcome for some values of a document, by default for all.
 
-        Raises ValueError with the reason if the map refuses the document.
+        Raises ValueError with the reason if the map rejects the document.
         """
         document = Document.of(self.translator.spec.type, data)
         original = self._output(document, data)
@@ -123,17 +127,20 @@ class MapCoverage:
         for value in everything if values is None else values:
             if self._is_carried(value, document, original):
                 findings.append(Finding(value, Outcome.CARRIED))
-            elif (why := self.reason(value, everything)) is not None:
-                findings.append(Finding(value, Outcome.IGNORED, why))
+            elif (reason := self.reason(value, everything)) is not None:
+                findings.append(Finding(value, Outcome.IGNORED, reason))
             else:
                 findings.append(Finding(value, Outcome.DROPPED))
         return findings
 
     def _is_carried(self, value: PopulatedValue, document: Document, original: Any) -> bool:
-        """A value that the map insists on, so that it refuses every change, also counts."""
+        """Return whether changing a value changes the output.
+
+        A value for which every change is rejected also counts.
+        """
         changes = self._outputs(value, _changes(value.text), document)
         tried = list(islice(changes, 1))
-        if tried == [None]:  # the change made it invalid, as the 31st of April is
+        if tried == [None]:  # the change made the value invalid, such as 31 April
             tried += changes
         if any(output not in (None, original) for output in tried):
             return True
@@ -142,7 +149,7 @@ class MapCoverage:
         return is_refused or any(output not in (None, original) for output in tried)
 
     def _outputs(self, value: PopulatedValue, texts: Iterable[str], document: Document) -> Iterator[Any]:
-        """Yield the output with each text in place of the value, or None if the map refuses it."""
+        """Yield the output with each text in place of the value, or None if the map rejects it."""
         for text in texts:
             try:
                 changed = value.replaced(text)
@@ -154,16 +161,24 @@ class MapCoverage:
                 yield None
 
     def _other_codes(self, text: str) -> list[str]:
-        """An unknown code can give the same output as a known one, if that is the map's default."""
+        """Return other codes from the map's tables to try.
+
+        An unknown code can give the same output as a known one, if that is the map's default.
+        """
         lists = (codes for codes in self._code_lists if text in codes)
-        return list(dict.fromkeys(one for codes in lists for one in codes[:_OTHER_CODES_MAX] if one != text))
+        return list(
+            dict.fromkeys(code for codes in lists for code in codes[:_OTHER_CODES_MAX] if code != text)
+        )
 
     def _output(self, document: Document, data: bytes) -> list[tuple[bytes, bytes]]:
         """Translate `data`. Derived UUIDs are removed: a value that only goes into a hash is not carried."""
         written = self.translator.forward(msgspec.structs.replace(document, data=data), self._zone)
         return [
-            (topic, _DERIVED_UUID.sub(lambda found: found[0] if found[0] in data else b"", made.data or b""))
-            for topic, made in written
+            (
+                topic,
+                _DERIVED_UUID.sub(lambda found: found[0] if found[0] in data else b"", output.data or b""),
+            )
+            for topic, output in written
         ]
 
 
@@ -172,11 +187,11 @@ def _changes(text: str) -> Iterator[str]:
     if text in {"true", "false"}:
         yield "false" if text == "true" else "true"
         return
-    found = _LAST_DIGIT_OF_TIME.fullmatch(text) or _LAST_CHARACTER.match(text)
-    if found is None:
+    match = _LAST_DIGIT_OF_TIME.fullmatch(text) or _LAST_CHARACTER.match(text)
+    if match is None:
         yield f"{text}x"
         return
-    last = found[1]
+    last = match[1]
     others = "1203" if last.isdigit() else "QA" if last.isupper() else "gw"
     for other in others.replace(last, ""):
-        yield text[: found.start(1)] + other + text[found.end(1) :]
+        yield text[: match.start(1)] + other + text[match.end(1) :]

@@ -1,4 +1,4 @@
-"""Messages as a case expects them beside those that came: only what differs, in lines."""
+"""Compares the messages that a test case expects with the actual messages."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _NUMBERS: Final = (int, float)
 
 
 class Difference(msgspec.Struct, frozen=True):
-    """One thing that is not as a case says: under which heading, and both sides; None is not there."""
+    """One mismatch in a test case: its subject and the expected and actual values. None means absent."""
 
     about: str
     expected: str | None
@@ -42,62 +42,64 @@ class CaseResults(msgspec.Struct, frozen=True):
 
 
 class ReceivedMessage(msgspec.Struct, frozen=True):
-    """A message that came: its text, and what that says where it is an object."""
+    """An actual message: its topic, text and parsed content (`said`)."""
 
     topic: str
     text: str
     said: Any
 
 
-def compared(expected: Iterable[MessageOf], found: Iterable[ReceivedMessage]) -> Iterator[Difference]:
-    """Each expected message against the found one of its topic that is most like it."""
-    left = list(found)
-    for one in expected:
+def compared(expected: Iterable[MessageOf], actual: Iterable[ReceivedMessage]) -> Iterator[Difference]:
+    """Yield the differences between each expected message and the closest actual message on its topic."""
+    left = list(actual)
+    for message in expected:
         rivals = [
-            (list(_differences(one.payload, other)), other) for other in left if other.topic == one.topic
+            (list(_differences(message.payload, other)), other)
+            for other in left
+            if other.topic == message.topic
         ]
         if not rivals:
-            yield Difference(one.topic, text_of(one.payload), None)
+            yield Difference(message.topic, text_of(message.payload), None)
             continue
-        differences, taken = min(rivals, key=lambda rival: len(rival[0]))
-        left.remove(taken)
+        differences, closest = min(rivals, key=lambda rival: len(rival[0]))
+        left.remove(closest)
         yield from differences
     for extra in left:
         yield Difference(extra.topic, None, text_of(extra.said))
 
 
-def _differences(expected: Any, found: ReceivedMessage) -> Iterator[Difference]:
-    said = found.text if isinstance(expected, str) else found.said
-    for path, one, other in compare(expected, said, ""):
+def _differences(expected: Any, actual: ReceivedMessage) -> Iterator[Difference]:
+    content = actual.text if isinstance(expected, str) else actual.said
+    for path, expected_item, other in compare(expected, content, ""):
         name = f"{path}: " if path else ""
-        yield Difference(found.topic, f"{name}{one}", f"{name}{other}")
+        yield Difference(actual.topic, f"{name}{expected_item}", f"{name}{other}")
 
 
-def compare(expected: Any, found: Any, path: str) -> Iterator[tuple[str, str, str]]:
-    """(place, expected, found). Only what is expected is looked for: an object may have more fields."""
-    if isinstance(expected, dict) and isinstance(found, dict):
-        for key, one in expected.items():
+def compare(expected: Any, actual: Any, path: str) -> Iterator[tuple[str, str, str]]:
+    """Yield (field path, expected, actual) for each mismatch. Extra fields in an object are ignored."""
+    if isinstance(expected, dict) and isinstance(actual, dict):
+        for key, expected_item in expected.items():
             inner = f"{path}.{key}" if path else str(key)
-            if str(key) in found:
-                yield from compare(one, found[str(key)], inner)
+            if str(key) in actual:
+                yield from compare(expected_item, actual[str(key)], inner)
             else:
-                yield inner, text_of(one), _ABSENT
-    elif isinstance(expected, list) and isinstance(found, list) and len(expected) == len(found):
-        for index, (one, other) in enumerate(zip(expected, found, strict=True)):
-            yield from compare(one, other, f"{path}[{index}]")
-    elif type(expected) in _NUMBERS and type(found) in _NUMBERS:
-        if not is_equal(float(found), expected):
-            yield path, text_of(expected), text_of(found)
-    elif type(expected) is not type(found) or expected != found:
-        yield path, text_of(expected), text_of(found)
+                yield inner, text_of(expected_item), _ABSENT
+    elif isinstance(expected, list) and isinstance(actual, list) and len(expected) == len(actual):
+        for index, (expected_item, other) in enumerate(zip(expected, actual, strict=True)):
+            yield from compare(expected_item, other, f"{path}[{index}]")
+    elif type(expected) in _NUMBERS and type(actual) in _NUMBERS:
+        if not is_equal(float(actual), expected):
+            yield path, text_of(expected), text_of(actual)
+    elif type(expected) is not type(actual) or expected != actual:
+        yield path, text_of(expected), text_of(actual)
 
 
 def sides(error: ValueError) -> tuple[str, str]:
-    """Expected and found, out of an error for people."""
-    found, expected = found_and_expected(error)
-    return expected or "a case that fits", found
+    """Return the expected and actual parts of a "found X, expected Y" error."""
+    actual, expected = found_and_expected(error)
+    return expected or "a case that fits", actual
 
 
 def text_of(value: Any) -> str:
-    """A text as it is, anything else as JSON."""
+    """Return a string unchanged and any other value as JSON."""
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

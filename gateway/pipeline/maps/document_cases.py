@@ -1,4 +1,4 @@
-"""The cases of maps for documents, through the engine and the drivers' kinds."""
+"""Runs the test cases of document maps through the translator and the drivers' document types."""
 
 from __future__ import annotations
 
@@ -19,25 +19,30 @@ from gateway.pipeline.translate.document import DocumentTranslator, WrittenMessa
 def run_document_cases(path: Path) -> CaseResults:
     """Run the cases of one document map. Raises `ConfigError`."""
     loaded = load_document_map(path)
-    failed = [FailedCase(case.name, place, tuple(differences)) for case, place, differences in _wrong(loaded)]
+    failed = [
+        FailedCase(case.name, position, tuple(differences)) for case, position, differences in _wrong(loaded)
+    ]
     return CaseResults(loaded.path.stem, len(loaded.cases), tuple(failed))
 
 
 def faults_of_cases(path: Path) -> tuple[int, list[str]]:
-    """How many cases a map has, and what is wrong with those that do not hold. Raises `ConfigError`."""
-    one = load_document_map(path)
-    return len(one.cases), [
-        f"{place}: {case.name}: found {each.found or 'nothing'}, expected {each.expected or 'nothing'}"
-        for case, place, differences in _wrong(one)
-        for each in differences
+    """Return a map's number of test cases and the messages for those that fail. Raises `ConfigError`."""
+    document_map = load_document_map(path)
+    return len(document_map.cases), [
+        f"{position}: {case.name}: found {difference.found or 'nothing'}, "
+        f"expected {difference.expected or 'nothing'}"
+        for case, position, differences in _wrong(document_map)
+        for difference in differences
     ]
 
 
-def _wrong(one: DocumentMap) -> list[tuple[DocumentCase, FilePosition, list[Difference]]]:
+def _wrong(document_map: DocumentMap) -> list[tuple[DocumentCase, FilePosition, list[Difference]]]:
     patients = PatientsOfCase()
-    translator = document_translator(one, gateway="gw1", site="site", patients=patients)
+    translator = document_translator(document_map, gateway="gw1", site="site", patients=patients)
     return [
-        (case, place, found) for case, place in one.cases if (found := list(_run(translator, case, patients)))
+        (case, position, differences)
+        for case, position in document_map.cases
+        if (differences := list(_run(translator, case, patients)))
     ]
 
 
@@ -47,8 +52,9 @@ class PatientsOfCase:
     def __init__(self) -> None:
         self.patient: Patient | None = None
 
-    def patient_of(self, device: str, time_ns: int) -> Patient | None:  # noqa: ARG002 - as the interface has it
-        """As `AssignedPatients.patient_of`."""
+    # required by the interface
+    def patient_of(self, device: str, time_ns: int) -> Patient | None:  # noqa: ARG002
+        """Return the patient of the current test case."""
         return self.patient
 
 
@@ -57,7 +63,7 @@ def _run(
 ) -> Iterator[Difference]:
     patients.patient = Patient(**case.patient) if case.patient else None
     try:
-        made = translator.forward(Document.of(translator.spec.type, _document(translator, case.given)))
+        messages = translator.forward(Document.of(translator.spec.type, _document(translator, case.given)))
     except ValueError as error:
         if case.refused is None or case.refused not in str(error):
             yield Difference(
@@ -65,22 +71,24 @@ def _run(
             )
         return
     if case.refused is not None:
-        yield Difference("given", f"refused: {case.refused}", f"{len(made)} messages")
+        yield Difference("given", f"refused: {case.refused}", f"{len(messages)} messages")
         return
-    yield from compared(case.expect, map(_found, made))
+    yield from compared(case.expect, map(_found, messages))
 
 
-def _document(translator: DocumentTranslator, given: Any) -> bytes:
-    """Raises ValueError where it cannot be made."""
+def _document(translator: DocumentTranslator, case_input: Any) -> bytes:
+    """Build a document from a test case's input. Raises ValueError if the input is invalid."""
     kind: object = translator.kind
     return (
-        kind.example(given) if isinstance(kind, BinaryKind) and isinstance(given, dict) else as_bytes(given)
+        kind.example(case_input)
+        if isinstance(kind, BinaryKind) and isinstance(case_input, dict)
+        else as_bytes(case_input)
     )
 
 
-def _found(made: WrittenMessage) -> ReceivedMessage:
-    """An object where it is JSON, else the list of its lines."""
-    assert made.document.data is not None  # made in memory
-    text = made.document.data.decode("utf-8", errors="replace")
-    said: Any = json.loads(text) if text.startswith("{") else text.rstrip("\r").split("\r")
-    return ReceivedMessage(made.topic.decode(), text, said)
+def _found(message: WrittenMessage) -> ReceivedMessage:
+    """Parse a written message as a JSON object, or else as a list of lines."""
+    assert message.document.data is not None  # the document was built in memory
+    text = message.document.data.decode("utf-8", errors="replace")
+    parsed: Any = json.loads(text) if text.startswith("{") else text.rstrip("\r").split("\r")
+    return ReceivedMessage(message.topic.decode(), text, parsed)

@@ -1,4 +1,4 @@
-"""Checks a folder of maps without a site: each is compiled, and its cases are run."""
+"""Checks a folder of maps without a site by compiling each map and running its test cases."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from gateway.pipeline.maps.trial import run_cases, try_map
 
 
 def faults_of_maps(folder: Path) -> Iterator[str]:
-    """A line each, with file and line. A folder without any map is a fault too."""
+    """Yield one message per error, with file and line number. A folder without maps is also an error."""
     of_devices = Maps((folder,)).paths.values()
     of_documents = sorted((folder / DIRECTORY).glob(PATTERN))
     if not of_devices and not of_documents:

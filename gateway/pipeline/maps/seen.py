@@ -1,4 +1,4 @@
-"""What everybody sees of a device in a case: behind the expressions, with the tags calculated from others."""
+"""Computes a device's final tag values in a test case, after expressions and calculated tags."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Readings = dict[str, tuple[Value, Quality]]
 
 
 class Calculated(msgspec.Struct, frozen=True):
-    """All that is calculated of a site's tags."""
+    """A site's layouts with their compiled expressions and calculated tags."""
 
     layouts: tuple[Layout, ...]
     expressions: Expressions
@@ -29,21 +29,27 @@ class Calculated(msgspec.Struct, frozen=True):
 
 
 def calculated(site: Site, layouts: Sequence[Layout]) -> tuple[Calculated, list[Problem]]:
-    """`layouts`: of its devices."""
+    """Compile the expressions and calculated tags for the device `layouts`. Also return any problems."""
     expressions = compile_expressions(site, layouts)
     plan, problems = compile_virtual(site, layouts)
     return Calculated(tuple(layouts), expressions, plan), [*expressions.problems, *problems]
 
 
-def seen(by: Calculated, given: Mapping[str, tuple[Value, Quality]]) -> Readings:
-    """By tag, of what the driver gives; only what is made of that is in it."""
+def seen(by: Calculated, driver_readings: Mapping[str, tuple[Value, Quality]]) -> Readings:
+    """Return the final readings by tag, including only tags derived from the driver's readings."""
     virtual = VirtualTags(by.plan, now_ns=0)
-    found: Readings = {}
+    readings: Readings = {}
     for layout in by.layouts:
-        values, qualities = zip(*[given.get(point.tag, NEVER_READ) for point in layout.points], strict=True)
+        values, qualities = zip(
+            *[driver_readings.get(point.tag, NEVER_READ) for point in layout.points], strict=True
+        )
         batch = Batch(layout=layout, values=values, quality=qualities, received_ns=0)
         if (block := by.expressions.blocks.get(layout)) is not None:
             block.apply(batch)
-        for one in (batch, *virtual.after(batch)):
-            found |= {point.tag: (value, quality) for point, value, quality, _ in one.rows()}
-    return {tag: one for tag, one in found.items() if tag in given or not one[1] & NOT_YET_READ}
+        for output in (batch, *virtual.after(batch)):
+            readings |= {point.tag: (value, quality) for point, value, quality, _ in output.rows()}
+    return {
+        tag: reading
+        for tag, reading in readings.items()
+        if tag in driver_readings or not reading[1] & NOT_YET_READ
+    }

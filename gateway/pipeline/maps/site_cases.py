@@ -1,4 +1,4 @@
-"""The cases of a site: played, compared with what they expect, and the difference in lines."""
+"""Runs a site's test cases and reports how the results differ from the expected ones."""
 
 from __future__ import annotations
 
@@ -42,55 +42,57 @@ def run_site_cases(directory: Path, files: Iterable[Path], on_results: Callable[
     if not paths:
         raise ConfigError(f"{directory}: found no cases, expected them in {directory / 'cases'}/*.yaml")
     stage = Rehearsal(compile_site(load(directory / MAIN_FILE, kinds())))
-    shown: set[int] = set()
+    covered: set[int] = set()
     for path in paths:
         cases = load_cases(path).cases
         failed = [
-            FailedCase(case.name, place, differences)
-            for case, place in cases
-            if (differences := tuple(_run(stage, case, shown)))
+            FailedCase(case.name, position, differences)
+            for case, position in cases
+            if (differences := tuple(_run(stage, case, covered)))
         ]
         on_results(CaseResults(str(path), len(cases), tuple(failed)))
-    return _coverage(stage.compiled, shown)
+    return _coverage(stage.compiled, covered)
 
 
-def _run(stage: Rehearsal, case: SiteCase, shown: set[int]) -> Iterator[Difference]:
-    """What is not as the case says; the rules it shows are added to `shown`, by identity."""
+def _run(stage: Rehearsal, case: SiteCase, covered: set[int]) -> Iterator[Difference]:
+    """Run a test case and yield its differences. The `id` of each rule it covers is added to `covered`."""
     if case.message is not None:
-        yield from _run_message(stage, case, case.message, shown)
+        yield from _run_message(stage, case, case.message, covered)
         return
     try:
         played = stage.played(case.given)
     except ValueError as error:
         yield Difference("given", *sides(error))
         return
-    made = [one for one in played.messages if case.uplink in {None, one.rule.uplink}]
-    shown |= {id(one.rule) for one in made}
+    messages = [message for message in played.messages if case.uplink in {None, message.rule.uplink}]
+    covered |= {id(message.rule) for message in messages}
     if case.expect is not None:
-        yield from compared(case.expect, map(_found, made))
+        yield from compared(case.expect, map(_found, messages))
     if case.written:
         rules = stage.compiled.site.bridge
-        shown |= {id(rule) for rule in rules for one in rule.points if one.target.name in played.written}
+        covered |= {
+            id(rule) for rule in rules for point in rule.points if point.target.name in played.written
+        }
         yield from _unlike(case.written, played.written)
 
 
-def _unlike(expected: Mapping[str, Any], found: Mapping[str, Value]) -> Iterator[Difference]:
-    """What bridges write otherwise than a case says, which names all of it."""
-    for name in {**expected, **found}:
-        one = text_of(expected[name]) if name in expected else None
-        other = text_of(found[name]) if name in found else None
-        if one is None or other is None or list(compare(expected[name], found[name], "")):
-            yield Difference(name, one, other)
+def _unlike(expected: Mapping[str, Any], actual: Mapping[str, Value]) -> Iterator[Difference]:
+    """Yield the differences between expected and actual bridge writes. The test case must list every write."""
+    for name in {**expected, **actual}:
+        expected_text = text_of(expected[name]) if name in expected else None
+        other = text_of(actual[name]) if name in actual else None
+        if expected_text is None or other is None or list(compare(expected[name], actual[name], "")):
+            yield Difference(name, expected_text, other)
 
 
-def _found(made: RehearsedMessage) -> ReceivedMessage:
-    """What a payload says, where its format is one that can be read; else its text alone."""
-    text = _as_text(made.payload)
-    parse = PARSERS.get(Format(made.rule.model.format), PARSERS[Format.JSON])
+def _found(message: RehearsedMessage) -> ReceivedMessage:
+    """Parse a message's payload, falling back to its text if it cannot be parsed."""
+    text = _as_text(message.payload)
+    parse = PARSERS.get(Format(message.rule.model.format), PARSERS[Format.JSON])
     try:
-        return ReceivedMessage(made.topic, text, parse(made.payload))
+        return ReceivedMessage(message.topic, text, parse(message.payload))
     except ValueError:
-        return ReceivedMessage(made.topic, text, text)
+        return ReceivedMessage(message.topic, text, text)
 
 
 def _as_text(payload: bytes) -> str:
@@ -101,10 +103,10 @@ def _as_text(payload: bytes) -> str:
 
 
 def _run_message(
-    stage: Rehearsal, case: SiteCase, message: MessageOf, shown: set[int]
+    stage: Rehearsal, case: SiteCase, message: MessageOf, covered: set[int]
 ) -> Iterator[Difference]:
     rules = [rule for rule in stage.compiled.site.commands if case.uplink in {None, rule.uplink}]
-    shown |= {id(rule) for rule in rules}
+    covered |= {id(rule) for rule in rules}
     reason = ""
     for payload in _payloads(message.payload, rules):
         try:
@@ -113,41 +115,41 @@ def _run_message(
             reason = reason or str(error)
             continue
         target = f"{write.device}/{write.tag}"
-        found = f"{target}: {text_of(write.value)}"
+        actual = f"{target}: {text_of(write.value)}"
         if case.refused is not None:
-            yield Difference(message.topic, f"refused: {case.refused}", found)
+            yield Difference(message.topic, f"refused: {case.refused}", actual)
             return
         for name, value in case.written.items():
             if name != target or list(compare(value, write.value, "")):
-                yield Difference(message.topic, f"{name}: {text_of(value)}", found)
+                yield Difference(message.topic, f"{name}: {text_of(value)}", actual)
         if case.sent and tuple(case.sent) != write.sent:
             yield Difference(message.topic, _frames(case.sent), _frames(write.sent))
         return
     if case.refused is not None and case.refused not in reason:
         yield Difference(message.topic, f"refused: {case.refused}", f"refused: {reason}")
     elif case.refused is None:
-        wanted = ", ".join(f"{name}: {text_of(value)}" for name, value in case.written.items())
-        yield Difference(message.topic, wanted or _frames(case.sent), f"refused: {reason}")
+        expected_text = ", ".join(f"{name}: {text_of(value)}" for name, value in case.written.items())
+        yield Difference(message.topic, expected_text or _frames(case.sent), f"refused: {reason}")
 
 
 def _payloads(payload: Any, rules: Iterable[CommandRule]) -> Iterator[bytes]:
-    """As it is sent: a text is itself, anything else is written in each format that a rule reads."""
+    """Yield the encoded payloads to try: a string as is, anything else in each format that a rule accepts."""
     if isinstance(payload, str):
         yield payload.encode()
         return
     forms = {Format(rule.model.format) for rule in rules} & OBJECTS
-    for form in sorted(forms | {Format.JSON}, key=lambda one: one is not Format.JSON):
+    for form in sorted(forms | {Format.JSON}, key=lambda candidate: candidate is not Format.JSON):
         yield encoding_of(form).encode(payload)
 
 
-def _coverage(compiled: Compiled, shown: set[int]) -> str:
+def _coverage(compiled: Compiled, covered: set[int]) -> str:
     rules: list[tuple[str, PublishRule | CommandRule | BridgeRule]] = [
         *((f"publish {rule.model.topic or rule.uplink}", rule) for rule in compiled.site.publish),
-        # A command without a topic is for metrics: it has no payload that could be written down here.
+        # A command rule without a topic is for metrics, and has no payload that a test case could specify.
         *((f"commands {rule.model.topic}", rule) for rule in compiled.site.commands if rule.model.topic),
         *((f"bridge {bridge_name(rule)}", rule) for rule in compiled.site.bridge),
     ]
-    missing = [name for name, rule in rules if id(rule) not in shown]
+    missing = [name for name, rule in rules if id(rule) not in covered]
     if not missing:
         return f"all {len(rules)} rules in them"
     more = " …" if len(missing) > _RULES_NAMED_MAX else ""

@@ -1,4 +1,4 @@
-"""A map put to use: a site of one device with it, and its cases through the loader and the driver."""
+"""Tests a device map by building a one-device site and running the map's cases through the driver."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ DEVICE = "device"
 
 
 class Trial(msgspec.Struct, frozen=True):
-    """A map, as its driver would run it."""
+    """A device map compiled for testing, as its driver would run it."""
 
     map: MapFile
     device: DeviceSpec
@@ -34,94 +34,96 @@ class Trial(msgspec.Struct, frozen=True):
     by: Calculated
 
 
-def try_map(one: MapFile) -> Trial:
-    """Load and compile a site with one device that uses the map. Raises `ConfigError` with every fault."""
-    driver = one.about.driver
+def try_map(map_file: MapFile) -> Trial:
+    """Load and compile a site with one device that uses the map. Raises `ConfigError` listing all errors."""
+    driver = map_file.about.driver
     table = kinds()
     if driver not in table.drivers:
-        raise ConfigError(f"{one.place}: found a map for {driver}, expected one for a driver that is there")
+        raise ConfigError(
+            f"{map_file.place}: found a map for {driver}, expected one for a driver that is there"
+        )
     cases = driver_plugin(driver).cases()
     if cases is None:
         raise ConfigError(
-            f"{one.place}: found a map for {driver}, whose maps cannot be tried yet, expected none"
+            f"{map_file.place}: found a map for {driver}, whose maps cannot be tried yet, expected none"
         )
     keys = {**cases.DEVICE}
     if isinstance(cases, AddressingCases):
-        keys |= cases.device_keys(plain(one.template))
+        keys |= cases.device_keys(plain(map_file.template))
     site = {
         "version": 1,
         "gateway": {"name": "trial"},
         "links": {"link": cases.MODEL},
-        "devices": {DEVICE: {"link": "link", "use": one.name, **keys}},
+        "devices": {DEVICE: {"link": "link", "use": map_file.name, **keys}},
     }
     with TemporaryDirectory(prefix="gateway-map-") as directory:
         main = Path(directory) / "gateway.yaml"
         main.write_text(json.dumps(site))
-        near = msgspec.structs.replace(table, maps=(one.path.parent, *table.maps))
-        found = load(main, near)
-        spec = found.devices[DEVICE]
-        parts = client_of(driver)(found.links["link"], [spec.as_read()], found.scans)
-        by, problems = calculated(found, parts.layouts)
-        if faults := [*parts.problems, *problems]:
-            raise ConfigErrors(found.located(faults))
-    return Trial(one, spec, parts, cases, by)
+        near = msgspec.structs.replace(table, maps=(map_file.path.parent, *table.maps))
+        loaded_site = load(main, near)
+        spec = loaded_site.devices[DEVICE]
+        parts = client_of(driver)(loaded_site.links["link"], [spec.as_read()], loaded_site.scans)
+        by, problems = calculated(loaded_site, parts.layouts)
+        if errors := [*parts.problems, *problems]:
+            raise ConfigErrors(loaded_site.located(errors))
+    return Trial(map_file, spec, parts, cases, by)
 
 
 def run_cases(trial: Trial) -> list[CaseFault]:
-    """What the cases of a map show other than they expect."""
-    return [fault for case, place in trial.map.cases for fault in _run(trial, case, place)]
+    """Run a map's test cases and return the failures."""
+    return [failure for case, position in trial.map.cases for failure in _run(trial, case, position)]
 
 
 def untested(trial: Trial) -> list[str]:
-    """Tags that no case shows, and writable tags that no case writes."""
+    """Return the tags that no test case checks, and the writable tags that none writes."""
     read = {tag for case, _ in trial.map.cases for tag in case.expect}
     written = {case.command.tag for case, _ in trial.map.cases if case.command is not None}
     tags = trial.device.tags.items()
     return [name for name, tag in tags if name not in read or (tag.point.writable and name not in written)]
 
 
-def _run(trial: Trial, case: Case, place: FilePosition) -> Iterable[CaseFault]:
+def _run(trial: Trial, case: Case, position: FilePosition) -> Iterable[CaseFault]:
     try:
         if case.command is not None:
-            yield from _run_command(trial, case, place)
+            yield from _run_command(trial, case, position)
             return
-        shown = seen(trial.by, trial.cases.read_case(trial.parts, case.given))
+        readings = seen(trial.by, trial.cases.read_case(trial.parts, case.given))
     except ValueError as error:
-        yield CaseFault(place, case.name, *_facts(error))
+        yield CaseFault(position, case.name, *_facts(error))
         return
     for tag, expected in case.expect.items():
         assert isinstance(expected, Expected)
         if tag not in trial.device.tags:
-            yield CaseFault(place, case.name, f"no tag {tag} in the map", "a tag of it")
-        elif tag not in shown:
-            yield CaseFault(place, case.name, f"{tag} without all that it is made of", "it in 'given'")
+            yield CaseFault(position, case.name, f"no tag {tag} in the map", "a tag of it")
+        elif tag not in readings:
+            yield CaseFault(position, case.name, f"{tag} without all that it is made of", "it in 'given'")
         else:
-            value, quality = shown[tag]
+            value, quality = readings[tag]
             if not is_equal(value, expected.value) or describe(quality) != expected.quality:
-                found = f"{tag} = {value!r}, {describe(quality)}"
-                yield CaseFault(place, case.name, found, f"{expected.value!r}, {expected.quality}")
+                actual = f"{tag} = {value!r}, {describe(quality)}"
+                yield CaseFault(position, case.name, actual, f"{expected.value!r}, {expected.quality}")
 
 
-def _run_command(trial: Trial, case: Case, place: FilePosition) -> Iterable[CaseFault]:
+def _run_command(trial: Trial, case: Case, position: FilePosition) -> Iterable[CaseFault]:
     assert case.command is not None
     tag, value = case.command.tag, case.command.value
     write = trial.by.expressions.writes.get(f"{DEVICE}/{tag}")
     try:
-        asked = value if write is None else write(value)
-        sent = trial.cases.write_case(trial.parts, tag, asked, case.given)
+        raw_value = value if write is None else write(value)
+        sent = trial.cases.write_case(trial.parts, tag, raw_value, case.given)
     except ValueError as error:
         if case.refused is None or case.refused not in str(error):
-            yield CaseFault(place, case.name, f"a refusal: {error}", case.refused or _listed(case.sent))
+            yield CaseFault(position, case.name, f"a refusal: {error}", case.refused or _listed(case.sent))
         return
     if case.refused is not None:
-        yield CaseFault(place, case.name, _listed(sent), f"a refusal: {case.refused}")
+        yield CaseFault(position, case.name, _listed(sent), f"a refusal: {case.refused}")
     elif tuple(case.sent) != sent:
-        yield CaseFault(place, case.name, _listed(sent), _listed(case.sent))
+        yield CaseFault(position, case.name, _listed(sent), _listed(case.sent))
 
 
 def _facts(error: ValueError) -> tuple[str, str]:
-    found, expected = found_and_expected(error)
-    return found, expected or "a case that fits the map"
+    actual, expected = found_and_expected(error)
+    return actual, expected or "a case that fits the map"
 
 
 def _listed(frames: Iterable[bytes]) -> str:

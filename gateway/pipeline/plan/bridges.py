@@ -1,4 +1,4 @@
-"""The bridges of a configuration, compiled: which stream goes where, and that nothing goes in a circle."""
+"""Compiles the bridges of a configuration into streams and routes, and checks for cycles."""
 
 from __future__ import annotations
 
@@ -20,26 +20,27 @@ from gateway.pipeline.plan.subscriptions import policy_of
 from gateway.pipeline.translate.expression import KIND_OF, ExpressionError, compile_expression
 from gateway.pipeline.translate.expression_inverse import invert
 
-CYCLE_SHOWN_MAX: Final = 12  # points of a circle that are named
+CYCLE_SHOWN_MAX: Final = 12  # maximum number of points listed for a cycle
 
 
 def compile_bridges(
     site: Site, layouts: Iterable[Layout], virtual: VirtualPlan
 ) -> tuple[BridgePlan, list[Problem]]:
-    """The plan, and each fault with its place."""
+    """Return the bridge plan and the configuration problems found."""
     problems: list[Problem] = []
     inverses = _inverses(site, problems)
     problems += _circles(site, virtual)
-    places = LayoutIndex(layouts)
+    layout_index = LayoutIndex(layouts)
     streams: list[Stream] = []
     bridges: list[Bridge] = []
     for rule in site.bridge:
         routes: dict[Layout, dict[int, list[Route]]] = {}
-        for one in rule.points:
-            if (place := places.named(one.source.name)) is not None:  # else its device has a fault of its own
-                layout, column = place
-                routes.setdefault(layout, {}).setdefault(column, []).extend(routes_of(rule, one))
-        columns = {layout: tuple(sorted(own)) for layout, own in routes.items()}
+        for point in rule.points:
+            # otherwise the device reports its own error
+            if (location := layout_index.named(point.source.name)) is not None:
+                layout, column = location
+                routes.setdefault(layout, {}).setdefault(column, []).extend(routes_of(rule, point))
+        columns = {layout: tuple(sorted(by_column)) for layout, by_column in routes.items()}
         name = bridge_name(rule)
         streams.append(Stream(name=name, policy=policy_of(_model(rule).report), lane=None, columns=columns))
         bridges.append(Bridge(name, routes))
@@ -47,7 +48,7 @@ def compile_bridges(
 
 
 def bridge_name(rule: BridgeRule) -> str:
-    """What people know it by."""
+    """Return the display name of a bridge rule."""
     model = _model(rule)
     return f"{model.source} → {model.to}"
 
@@ -57,26 +58,26 @@ def _model(rule: BridgeRule) -> DeviceBridge:
     return rule.model
 
 
-def routes_of(rule: BridgeRule, one: BridgedPoint) -> Iterable[Route]:
-    """Where one of its points goes."""
+def routes_of(rule: BridgeRule, point: BridgedPoint) -> Iterable[Route]:
+    """Yield the routes of one bridged point: its value and, if configured, its quality."""
     model = _model(rule)
     yield Route(
-        source=one.source,
-        target=one.target,
+        source=point.source,
+        target=point.target,
         takes_uncertain=model.accept == "uncertain",
         substitute=model.substitute,
         within_ns=model.within_ns,
         has_feedback=model.feedback,
     )
-    if one.quality is not None:
-        yield Route(source=one.source, target=one.quality, shows_quality=True, within_ns=model.within_ns)
+    if point.quality is not None:
+        yield Route(source=point.source, target=point.quality, shows_quality=True, within_ns=model.within_ns)
 
 
-# What people see
+# Output of `gateway plan`
 
 
 def bridge_lines(site: Site, plan: BridgePlan) -> list[str]:
-    """For `gateway plan`: how many commands each line can come to, where every value changes all the time."""
+    """Return a line per bridge for `gateway plan`, with its command rate if every value changes constantly."""
     lines = []
     scans = site.scans
     for rule, stream in zip(site.bridge, plan.streams, strict=True):
@@ -89,25 +90,25 @@ def bridge_lines(site: Site, plan: BridgePlan) -> list[str]:
     return lines
 
 
-# Back from a server
+# Inverse mappings for writes from a server
 
 
 def _inverses(site: Site, problems: list[Problem]) -> dict[tuple[str, str], InverseMapping]:
     inverses: dict[tuple[str, str], InverseMapping] = {}
     for rule in site.expose:
-        for one in rule.points:
-            if not one.model.write:
+        for point in rule.points:
+            if not point.model.write:
                 continue
-            model = site.devices[one.device].tags[one.declared.tag].model
+            model = site.devices[point.device].tags[point.declared.tag].model
             if isinstance(model, CalculatedTag):
-                inverse = _inverse(site, model, one, problems)
+                inverse = _inverse(site, model, point, problems)
                 if inverse is not None:
-                    inverses[one.device, one.declared.tag] = inverse
+                    inverses[point.device, point.declared.tag] = inverse
     return inverses
 
 
 def _inverse(
-    site: Site, model: CalculatedTag, one: ExposedPoint, problems: list[Problem]
+    site: Site, model: CalculatedTag, point: ExposedPoint, problems: list[Problem]
 ) -> InverseMapping | None:
     device, _, tag = model.source.partition("/")
     kind = site.devices[device].tags[tag].point.type
@@ -116,66 +117,72 @@ def _inverse(
     if kind in KIND_OF:
         try:
             convert = invert(compile_expression(model.expr, value=KIND_OF[kind]), into=kind)
-        except ExpressionError:  # it uses other tags, or is a fault that is told where it is calculated
+        except ExpressionError:  # uses other tags, or is invalid (reported when it is compiled)
             convert = None
     if convert is None:
         expected = "no write, or a chain of + - * / with numbers, which can"
-        found = f"write for {model.expr!r}, which cannot be reversed"
-        problems.append(Problem((*one.path, "write"), found, expected))
+        actual = f"write for {model.expr!r}, which cannot be reversed"
+        problems.append(Problem((*point.path, "write"), actual, expected))
         return None
     return InverseMapping(device, tag, convert)
 
 
-# Circles
+# Cycle detection
 
 
 def _circles(site: Site, virtual: VirtualPlan) -> list[Problem]:
-    """Circles that bridges close, with all the points on them, each at the first bridge that is in it."""
+    """Return a problem for each cycle that bridges create, listing its points and located at its first
+    bridge.
+    """
     flows = _flows(site, virtual)
     problems: list[Problem] = []
-    told: set[str] = set()  # points on circles that were found
+    reported: set[str] = set()  # points on cycles already reported
     for rule in site.bridge:
-        for one in rule.points:
-            for key, target in (("to", one.target), ("quality", one.quality)):
-                if target is None or {target.name, one.source.name} <= told:
+        for point in rule.points:
+            for key, target in (("to", point.target), ("quality", point.quality)):
+                if target is None or {target.name, point.source.name} <= reported:
                     continue
-                inverse = _way(flows, target.name, one.source.name)
-                if inverse is None:
+                cycle = _way(flows, target.name, point.source.name)
+                if cycle is None:
                     continue
-                told.update(inverse)
-                found = f"a circle: {' → '.join(_named(site, [one.source.name, *inverse]))}"
+                reported.update(cycle)
+                actual = f"a circle: {' → '.join(_named(site, [point.source.name, *cycle]))}"
                 expected = "no value that comes back to where it started"
-                problems.append(Problem((*rule.path, key), found, expected))
+                problems.append(Problem((*rule.path, key), actual, expected))
     return problems
 
 
 def _named(site: Site, names: Iterable[str]) -> list[str]:
-    """As people know them: what a bridge calculates is the tag that it is made from."""
-    shown: list[str] = []
+    """Return the display names of a cycle's points. A bridge's calculated tag is shown as its source tag."""
+    display_names: list[str] = []
     for name in names:
         device, _, tag = name.partition("/")
         model = site.devices[device].tags[tag].model
-        known = model.source if isinstance(model, CalculatedTag) else name
-        if not shown or shown[-1] != known:
-            shown.append(known)
-    if len(shown) == 1:
-        return shown * 2
-    return shown if len(shown) <= CYCLE_SHOWN_MAX else [*shown[: CYCLE_SHOWN_MAX - 1], "…", shown[-1]]
+        display_name = model.source if isinstance(model, CalculatedTag) else name
+        if not display_names or display_names[-1] != display_name:
+            display_names.append(display_name)
+    if len(display_names) == 1:
+        return display_names * 2
+    return (
+        display_names
+        if len(display_names) <= CYCLE_SHOWN_MAX
+        else [*display_names[: CYCLE_SHOWN_MAX - 1], "…", display_names[-1]]
+    )
 
 
 def _flows(site: Site, virtual: VirtualPlan) -> Mapping[str, Sequence[str]]:
-    """From each point to those that change with it: calculated, bridged, or other names of the same place.
+    """Map each point to the points that change with it: calculated, bridged, or aliases of the same address.
 
-    Empty where nothing goes in a circle, which is found in one pass.
+    Return an empty mapping if a single pass shows that there is no cycle.
     """
     flows: dict[str, list[str]] = {}
-    for made in virtual.points:
-        for source in made.inputs:
-            flows.setdefault(source.tag, []).append(made.shown.point.name)
+    for virtual_point in virtual.points:
+        for source in virtual_point.inputs:
+            flows.setdefault(source.tag, []).append(virtual_point.shown.point.name)
     for rule in site.bridge:
-        for one in rule.points:
-            targets = [one.target] if one.quality is None else [one.target, one.quality]
-            flows.setdefault(one.source.name, []).extend(target.name for target in targets)
+        for point in rule.points:
+            targets = [point.target] if point.quality is None else [point.target, point.quality]
+            flows.setdefault(point.source.name, []).extend(target.name for target in targets)
     touched = {name.partition("/")[0] for name in (*flows, *itertools.chain(*flows.values()))}
     devices = [site.devices[name] for name in touched if name in site.devices]
     groups = [names for device in devices for names in _same_places(device) if len(names) > 1]
@@ -189,22 +196,22 @@ def _flows(site: Site, virtual: VirtualPlan) -> Mapping[str, Sequence[str]]:
 
 
 def _same_places(device: DeviceSpec) -> Iterable[list[str]]:
-    """Tags of a device by where they are, as far as that is known."""
-    places: dict[str, list[str]] = {}
+    """Return a device's tag names grouped by address, where the address is known."""
+    by_address: dict[str, list[str]] = {}
     for spec in device.tags.values():
-        if place := spec.model.place():
-            places.setdefault(place, []).append(spec.point.name)
-    return places.values()
+        if address := spec.model.place():
+            by_address.setdefault(address, []).append(spec.point.name)
+    return by_address.values()
 
 
 def _is_straight(flows: Mapping[str, Sequence[str]], first_of: Mapping[str, str]) -> bool:
-    """Whether every point can be put behind those that it changes with."""
+    """Return whether the dependency graph is acyclic, using a topological sort."""
     after: dict[str, list[str]] = {}
     waits_for: Counter[str] = Counter()
     for name, others in flows.items():
-        own = [first_of.get(other, other) for other in others]
-        after.setdefault(first_of.get(name, name), []).extend(own)
-        waits_for.update(own)
+        targets = [first_of.get(other, other) for other in others]
+        after.setdefault(first_of.get(name, name), []).extend(targets)
+        waits_for.update(targets)
     ready = [name for name in after if not waits_for[name]]
     while ready:
         for other in after.get(ready.pop(), ()):
@@ -215,19 +222,19 @@ def _is_straight(flows: Mapping[str, Sequence[str]], first_of: Mapping[str, str]
 
 
 def _way(flows: Mapping[str, Sequence[str]], start: str, end: str) -> list[str] | None:
-    """The shortest inverse from one point to another; None where there is none."""
+    """Return the shortest path from one point to another, or None if there is none."""
     before: dict[str, str] = {start: ""}
-    edge = [start]
-    while edge and end not in before:
-        found = [(name, after) for name in edge for after in flows.get(name, ()) if after not in before]
-        edge = []
-        for name, after in found:
+    frontier = [start]
+    while frontier and end not in before:
+        edges = [(name, after) for name in frontier for after in flows.get(name, ()) if after not in before]
+        frontier = []
+        for name, after in edges:
             if after not in before:
                 before[after] = name
-                edge.append(after)
+                frontier.append(after)
     if end not in before:
         return None
-    inverse = [end]
-    while inverse[-1] != start:
-        inverse.append(before[inverse[-1]])
-    return inverse[::-1]
+    path = [end]
+    while path[-1] != start:
+        path.append(before[path[-1]])
+    return path[::-1]

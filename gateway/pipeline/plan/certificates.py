@@ -1,4 +1,4 @@
-"""Certificates that a configuration names, and when they run out: said before anybody is cut off."""
+"""Finds the certificates in a configuration that expire soon, to warn before connections fail."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 
 WARN_BEFORE: Final = datetime.timedelta(days=30)
 _PEM: Final = b"-----BEGIN CERTIFICATE-----"
-_DER: Final = b"\x30\x82"  # a sequence of 256 octets and more
+_DER: Final = b"\x30\x82"  # start of an ASN.1 SEQUENCE of at least 256 bytes
 
 
 class CertificateExpiry(msgspec.Struct, frozen=True):
-    """A certificate and the last moment at which it is taken."""
+    """A certificate and its expiry time."""
 
-    where: str  # of the configuration: `link plc1`
+    where: str  # the configuration item that uses it, such as `link plc1`
     path: Path
     end: datetime.datetime
 
     def said(self, now: datetime.datetime) -> str:
-        """In words."""
+        """Return the expiry warning message."""
         day = f"{self.end:%Y-%m-%d}"
         if self.end <= now:
             return f"{self.where}: the certificate {self.path} ran out on {day}"
@@ -34,18 +34,18 @@ class CertificateExpiry(msgspec.Struct, frozen=True):
 
 
 def ending_soon(site: Site, now: datetime.datetime) -> list[CertificateExpiry]:
-    """Those of `site` with less than `WARN_BEFORE` left, the first to end first. Reads files."""
-    found = {
-        CertificateExpiry(where, path, end)
-        for where, path in _files(site)
+    """Return the site's certificates that expire within `WARN_BEFORE`, earliest first. Reads files."""
+    expiring = {
+        CertificateExpiry(owner, path, end)
+        for owner, path in _files(site)
         for end in _ends(path)
         if end - now < WARN_BEFORE
     }
-    return sorted(found, key=lambda one: (one.end, one.where, one.path))
+    return sorted(expiring, key=lambda expiry: (expiry.end, expiry.where, expiry.path))
 
 
 def _files(site: Site) -> Iterator[tuple[str, Path]]:
-    """Whatever the configuration names that is no secret."""
+    """Yield the owner and path of each non-secret file that the configuration refers to."""
     for kind, specs in (("link", site.links), ("uplink", site.uplinks)):
         for name, spec in specs.items():
             paths = [path for path, reference in named_files(spec.model) if not reference.secret]
@@ -55,20 +55,20 @@ def _files(site: Site) -> Iterator[tuple[str, Path]]:
 
 
 def _ends(path: Path) -> Iterator[datetime.datetime]:
-    """Of the certificates in a file. What cannot be read is said by who needs it."""
+    """Yield the expiry time of the first certificate in a file. Unreadable files are reported elsewhere."""
     try:
         data = read_whole(path, SECRET_BYTES_MAX)
     except OSError:
         return
     if _PEM not in data and not data.startswith(_DER):
         return
-    from cryptography import x509  # only where there are certificates
+    from cryptography import x509  # lazy import: only needed if there are certificates
 
     try:
-        # Ours is the first; behind it are those who signed it, or other authorities.
-        own = (
+        # The leaf certificate comes first, followed by its issuers or other CAs.
+        certificate = (
             x509.load_pem_x509_certificates(data)[0] if _PEM in data else x509.load_der_x509_certificate(data)
         )
     except ValueError:
         return
-    yield own.not_valid_after_utc
+    yield certificate.not_valid_after_utc

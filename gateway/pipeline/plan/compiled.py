@@ -1,4 +1,4 @@
-"""A configuration with everything worked out that needs no I/O on a wire, and what of it changed."""
+"""Compiles a configuration without network or device I/O, and detects what has changed."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from gateway.pipeline.plan.tallies import tally_blocks
 from gateway.pipeline.plan.uplink_plugins import compile_uplink
 from gateway.pipeline.plan.virtual import compile_virtual
 
-if TYPE_CHECKING:  # a site without windows does not load them
+if TYPE_CHECKING:  # not imported at run time unless the site has windows
     from gateway.pipeline.plan.windows import Grouped
     from gateway.pipeline.windows.plan import WindowPlan
 
@@ -46,24 +46,24 @@ _log = logging.getLogger("gateway.config")
 
 
 class Link(msgspec.Struct):
-    """One wire as it runs."""
+    """A running link with its specification and driver."""
 
     spec: LinkSpec
-    devices: tuple[object, ...]  # the specs it was made from, to see whether they changed
+    devices: tuple[object, ...]  # the specs it was built from, for change detection
     parts: CompiledLink
     driver: LinkDriver
 
     @property
     def task(self) -> str:
-        """The name of its task."""
+        """The name of the link's task."""
         return f"link {self.spec.name}"
 
 
 class Compiled(msgspec.Struct):
-    """A configuration with everything that can be found wrong before anything is opened."""
+    """A compiled configuration, validated as far as possible without opening any connection."""
 
     site: Site
-    links: dict[str, CompiledLink]  # servers are apart
+    links: dict[str, CompiledLink]  # client links only
     servers: dict[str, CompiledServer]
     uplinks: dict[str, CompiledUplink]
     expressions: Expressions
@@ -71,14 +71,14 @@ class Compiled(msgspec.Struct):
     bridges: BridgePlan
     sources: Sources
     files: tuple[str, ...]  # digests of the files that links, callers and services name
-    shown: tuple[Layout, ...]  # `layouts` with the texts and attributes of today
-    history: tuple[Stream, ...]  # what history records by itself
+    shown: tuple[Layout, ...]  # `layouts` with the current labels and attributes
+    history: tuple[Stream, ...]  # streams recorded only for history
     writables: Mapping[str, Writable]
-    notes: tuple[Layout, ...] = ()  # of servers, and of the events of features
+    notes: tuple[Layout, ...] = ()  # layouts for server notes and feature events
     tallies: tuple[TallyBlock, ...] = ()
     windows: WindowPlan | None = None
-    plans: Mapping[str, object] = {}  # by the name of the feature
-    failures: tuple[Problem, ...] = ()  # of features that could not compile, and that `site` leaves out
+    plans: Mapping[str, object] = {}  # by feature name
+    failures: tuple[Problem, ...] = ()  # features that failed to compile and are omitted from `site`
 
     def plan(self, kind: type[Plan]) -> Plan | None:
         """Return a feature's plan by its type, or None if the site has none."""
@@ -86,7 +86,7 @@ class Compiled(msgspec.Struct):
 
     @property
     def layouts(self) -> list[Layout]:
-        """Of all links, and those of calculated tags: what has values."""
+        """The layouts of all tags: polled, calculated, windows and resettable counters."""
         return [
             *(layout for parts in self.links.values() for layout in parts.layouts),
             *self.virtual.layouts,
@@ -96,7 +96,7 @@ class Compiled(msgspec.Struct):
 
     @property
     def own_layouts(self) -> tuple[Layout, ...]:
-        """Those that no driver has: for the next `compile_site`."""
+        """The layouts that belong to no driver, for reuse by the next `compile_site`."""
         return (
             *self.virtual.layouts,
             *self._window_layouts,
@@ -110,20 +110,20 @@ class Compiled(msgspec.Struct):
 
     @property
     def journaled(self) -> list[Layout]:
-        """The same, and those of what servers note."""
+        """All layouts that can be journaled: `layouts` plus `notes`."""
         return [*self.layouts, *self.notes]
 
 
 def compile_site(
     site: Site, *, known: Mapping[str, Link] | None = None, layouts_known: Iterable[Layout] = ()
 ) -> Compiled:
-    """Plan every link; links that did not change keep their parts. Raises `ConfigErrors`.
+    """Compile a site, reusing the compiled parts of unchanged links. Raises `ConfigErrors`.
 
-    `layouts_known` are those that no driver has, to be kept where they stay the same.
+    `layouts_known` are the previous non-driver layouts, which are reused if unchanged.
     """
     problems: list[Problem] = []
     layouts_known = tuple(layouts_known)
-    files = _digests(site)  # before they are read: what changes meanwhile is seen next time
+    files = _digests(site)  # hash before reading, so that a concurrent change is detected next time
     links: dict[str, CompiledLink] = {}
     for name, spec in site.links.items():
         if spec.is_server:
@@ -134,37 +134,37 @@ def compile_site(
             continue
         try:
             parts = client_of(spec.driver)(spec, site.devices_of(name), site.scans)
-        except PluginFault as error:  # without its layouts all that follows would be noise
-            fault = Problem(
+        except PluginFault as error:  # stop here: without its layouts, later errors would be noise
+            problem = Problem(
                 (*spec.path, "driver"), f"driver '{spec.driver}': {error}", "one that can plan this link"
             )
-            raise ConfigErrors(site.located([fault])) from error
+            raise ConfigErrors(site.located([problem])) from error
         problems.extend(parts.problems)
         links[name] = parts
     layouts = [layout for parts in links.values() for layout in parts.layouts]
     expressions = compile_expressions(site, layouts)
     problems.extend(expressions.problems)
     grouped = _grouped_windows(site, layouts_known)
-    # Those of templates are of tags over time, and many: the others need not be held against them.
-    layouts_known = [one for one in layouts_known if not isinstance(one.points, TemplatePoints)]
-    read = [*layouts, *(one.layout for one in grouped)]
-    virtual, found_virtual = compile_virtual(site, read, known=layouts_known)
-    problems.extend(found_virtual)
+    # Template layouts belong to window tags and are numerous, so skip them in the comparisons below.
+    layouts_known = [layout for layout in layouts_known if not isinstance(layout.points, TemplatePoints)]
+    read = [*layouts, *(group.layout for group in grouped)]
+    virtual, virtual_problems = compile_virtual(site, read, known=layouts_known)
+    problems.extend(virtual_problems)
     layouts.extend(virtual.layouts)
     windows = None
     if grouped:
         from gateway.pipeline.plan.windows import compile_windows
 
-        windows, found_windows = compile_windows(site, grouped, [*read, *virtual.layouts], virtual)
-        problems.extend(found_windows)
+        windows, window_problems = compile_windows(site, grouped, [*read, *virtual.layouts], virtual)
+        problems.extend(window_problems)
         layouts.extend(group.layout for group in windows.groups)
-    tallies = tuple(tally_blocks(site, layouts, layouts_known))
-    layouts.extend(block.layout for block in tallies)
-    bridges, found_bridges = compile_bridges(site, layouts, virtual)
-    problems.extend(found_bridges)
-    shown = [as_now(layout, site) for layout in layouts]
-    problems.extend(check_rules(site, shown))
-    problems.extend(check_commands(site, shown))
+    counter_blocks = tuple(tally_blocks(site, layouts, layouts_known))
+    layouts.extend(block.layout for block in counter_blocks)
+    bridges, bridge_problems = compile_bridges(site, layouts, virtual)
+    problems.extend(bridge_problems)
+    current_layouts = [as_now(layout, site) for layout in layouts]
+    problems.extend(check_rules(site, current_layouts))
+    problems.extend(check_commands(site, current_layouts))
     notes = tuple(note_layouts(site, layouts_known))
     servers: dict[str, CompiledServer] = {}
     for name, spec in site.links.items():
@@ -172,11 +172,11 @@ def compile_site(
             servers[name] = server_of(spec.driver)(site, spec, [*layouts, *notes])
             problems.extend(servers[name].problems)
     uplinks = {name: compile_uplink(site, spec) for name, spec in site.uplinks.items()}
-    problems.extend(problem for one in uplinks.values() for problem in one.problems)
+    problems.extend(problem for uplink in uplinks.values() for problem in uplink.problems)
     planners = Planners(site)
-    of_features = planners.errors()
-    if problems or of_features:
-        raise ConfigErrors([*site.located(problems), *of_features])
+    feature_errors = planners.errors()
+    if problems or feature_errors:
+        raise ConfigErrors([*site.located(problems), *feature_errors])
     parts_of_links = (*links.values(), *servers.values())
     plans = planners.plans(PlanInput(site=site, layouts=layouts, notes=notes, links=parts_of_links))
     if planners.failures:
@@ -194,28 +194,28 @@ def compile_site(
         bridges=bridges,
         sources=site.sources,
         files=files,
-        shown=tuple(shown),
+        shown=tuple(current_layouts),
         history=tuple(history_streams(site, layouts, notes, windows)),
         writables=Writables(site, layouts),
         notes=notes,
-        tallies=tallies,
+        tallies=counter_blocks,
         windows=windows,
         plans=plans,
         failures=tuple(planners.failures),
     )
 
 
-def _grouped_windows(site: Site, known: Iterable[Layout]) -> Sequence[Grouped]:
-    """Nothing is loaded for sites without tags over time."""
+def _grouped_windows(site: Site, previous: Iterable[Layout]) -> Sequence[Grouped]:
+    """Group the site's window tags. The windows module is imported only if there are any."""
     if not site.has_windows:
         return ()
     from gateway.pipeline.plan.windows import group_windows
 
-    return group_windows(site, known)
+    return group_windows(site, previous)
 
 
 def says_the_same(compiled: Compiled) -> bool:
-    """Whether all files that a configuration was made from, and those it names, are as they were."""
+    """Return whether the configuration's source files and the files it refers to are unchanged."""
     site = compiled.site
     if not compiled.sources.say_the_same() or _digests(site) != compiled.files:
         return False
@@ -223,15 +223,15 @@ def says_the_same(compiled: Compiled) -> bool:
     return have_same_uplinks(uplinks, compiled.uplinks)
 
 
-def have_same_uplinks(one: Mapping[str, CompiledUplink], other: Mapping[str, CompiledUplink]) -> bool:
-    """Whether two configurations, and the files that they name, say the same of all uplinks."""
-    return {name: each.made_from for name, each in one.items()} == {
-        name: each.made_from for name, each in other.items()
+def have_same_uplinks(uplinks: Mapping[str, CompiledUplink], other: Mapping[str, CompiledUplink]) -> bool:
+    """Return whether two configurations, including the files they refer to, define identical uplinks."""
+    return {name: uplink.made_from for name, uplink in uplinks.items()} == {
+        name: uplink.made_from for name, uplink in other.items()
     }
 
 
 def fingerprint(site: Site, link: str) -> tuple[object, ...]:
-    """What a link is made from, besides its own section."""
+    """Return a link's inputs other than its own section: devices, scan classes and file digests."""
     devices = site.devices_of(link)
     classes = {tag.model.scan for device in devices for tag in device.tags.values()}
     of_devices = {file for device in devices for file in device.model.files()}

@@ -1,4 +1,4 @@
-"""What a configuration will cost on each wire, before it is deployed."""
+"""Estimates the load that a configuration puts on each link, before deployment."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from gateway.core.driver import PolledLink, ReportingLink
 from gateway.pipeline.flow.uplink import OwnMessages
 from gateway.pipeline.plan.compiled import Compiled
 
-WARN_ABOVE: Final = 0.70  # of what a wire can carry: above it late scans are a matter of time
-ANSWER_NS_DEFAULT: Final = 10_000_000  # what a device on a local network takes for one request, cautiously
+WARN_ABOVE: Final = 0.70  # link utilisation above which late scans are to be expected
+ANSWER_NS_DEFAULT: Final = 10_000_000  # conservative response time of a device on a LAN
 
 
 class ClassCost(msgspec.Struct, frozen=True):
-    """One scan class on one link. `every_ns` 0 is continuous: it takes what the wire has left."""
+    """The load of one scan class on one link. With `every_ns` 0 it is continuous and uses all spare capacity."""
 
     name: str
     every_ns: int
@@ -23,23 +23,23 @@ class ClassCost(msgspec.Struct, frozen=True):
     requests: int  # for one scan of all devices
     registers: int
     bits: int
-    bytes: int  # both ways, without TCP/IP
-    wire_ns: int = 0  # what the frames of one scan take on a serial line
-    gap_ns: int = 0  # pauses behind the answers of one scan
+    bytes: int  # both directions, excluding TCP/IP overhead
+    wire_ns: int = 0  # transmission time of one scan on a serial line
+    gap_ns: int = 0  # total delay after the responses of one scan
 
     @property
     def requests_per_s(self) -> float:
-        """0 for a continuous class."""
+        """Requests per second; 0 for a continuous class."""
         return self.requests * 1e9 / self.every_ns if self.every_ns else 0.0
 
     @property
     def bytes_per_s(self) -> float:
-        """0 for a continuous class."""
+        """Bytes per second; 0 for a continuous class."""
         return self.bytes * 1e9 / self.every_ns if self.every_ns else 0.0
 
 
 class LinkCost(msgspec.Struct, frozen=True):
-    """One wire."""
+    """The estimated load on one link."""
 
     name: str
     peer: str
@@ -49,38 +49,38 @@ class LinkCost(msgspec.Struct, frozen=True):
 
     @property
     def requests_per_s(self) -> float:
-        """Of all classes with a period."""
-        return sum(one.requests_per_s for one in self.classes)
+        """Requests per second of all periodic scan classes."""
+        return sum(cost.requests_per_s for cost in self.classes)
 
     @property
     def is_continuous(self) -> bool:
-        """Whether some class takes all that is left."""
-        return any(not one.every_ns for one in self.classes)
+        """Whether a scan class polls continuously."""
+        return any(not cost.every_ns for cost in self.classes)
 
     @property
     def remedy(self) -> str:
-        """What makes this kind of wire faster."""
-        is_line = any(one.wire_ns for one in self.classes)
+        """Advice on how to speed up this kind of link."""
+        is_line = any(cost.wire_ns for cost in self.classes)
         return "raise the baud rate" if is_line else "allow more in flight"
 
     @property
     def utilisation(self) -> float:
-        """Share of the time that the wire is busy: the devices' answering, frames on a line, pauses."""
+        """The fraction of time that the link is busy with device responses, serial transmission and delays."""
         if self.is_continuous:
             return 1.0
         waiting = self.requests_per_s * self.answer_ns / 1e9 / self.in_flight
-        return waiting + sum((one.wire_ns + one.gap_ns) / one.every_ns for one in self.classes)
+        return waiting + sum((cost.wire_ns + cost.gap_ns) / cost.every_ns for cost in self.classes)
 
 
 def link_costs(compiled: Compiled, *, answer_ns: int = ANSWER_NS_DEFAULT) -> list[LinkCost]:
-    """What each link of a configuration costs whose devices are asked for each scan."""
+    """Return the estimated load on each polled link."""
     return [
         _link_cost(parts, answer_ns) for parts in compiled.links.values() if isinstance(parts, PolledLink)
     ]
 
 
 def report_lines(compiled: Compiled) -> list[str]:
-    """A line for each link whose devices report by themselves."""
+    """Return a summary line for each link whose devices send unsolicited reports."""
     return [
         f"link {parts.link.name} ({parts.link.model.peer()}): {parts.reports()}"
         for parts in compiled.links.values()
@@ -112,13 +112,16 @@ def _link_cost(parts: PolledLink, answer_ns: int) -> LinkCost:
 
 
 def uplink_lines(compiled: Compiled) -> list[str]:
-    """A line for each uplink that makes its own messages: what it announces."""
+    """Return a summary line for each uplink that builds its own messages."""
     site, uplinks = compiled.site, compiled.uplinks.values()
-    return [one.reports(site, compiled.layouts) for one in uplinks if isinstance(one, OwnMessages)]
+    return [uplink.reports(site, compiled.layouts) for uplink in uplinks if isinstance(uplink, OwnMessages)]
 
 
 def server_lines(compiled: Compiled) -> list[str]:
-    """A line for each server: what it shows, and to how many. It costs no wire: it answers from memory."""
+    """Return a line per server describing what it exposes and to how many clients.
+
+    Servers respond from memory and add no load to device links.
+    """
     return [
         f"server {name} ({parts.link.model.peer()}): {parts.shows()}"
         for name, parts in compiled.servers.items()

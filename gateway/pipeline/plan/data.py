@@ -1,4 +1,4 @@
-"""How much data each uplink takes in a month, as providers count it: whole IP packets, both ways."""
+"""Estimates each uplink's monthly data volume as providers bill it: whole IP packets in both directions."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ from gateway.pipeline.plan.sample_traffic import SampleValues, flows_of, periods
 from gateway.pipeline.plan.subscriptions import columns_of, kept_rule, policy_of
 
 MONTH_S: Final = 30 * 86_400
-HEADERS_BYTES: Final = 52  # of IPv4 and TCP with timestamps
+HEADERS_BYTES: Final = 52  # IPv4 and TCP headers with timestamps
 SEGMENT_BYTES: Final = 1_400
-AROUND_BYTES: Final = 8  # of an MQTT message, beside topic and payload
+AROUND_BYTES: Final = 8  # MQTT overhead per message, excluding topic and payload
 ANSWER_BYTES: Final = 5  # an acknowledgement
-BARE_SHARE: Final = 0.4  # of the answers whose own acknowledgement by TCP goes alone, as measured
-TLS_BYTES: Final = 29  # around each piece
-METRIC_BYTES: Final = 18  # of protocols with messages of their own, for a value
-RECORD_BYTES: Final = 80  # the same, for a message
-STATUS_BYTES: Final = 400  # of the uplink's own status
+BARE_SHARE: Final = 0.4  # measured fraction of responses that get a separate TCP ACK
+TLS_BYTES: Final = 29  # overhead per TLS record
+METRIC_BYTES: Final = 18  # per value, for protocols with their own message format
+RECORD_BYTES: Final = 80  # per message, for those protocols
+STATUS_BYTES: Final = 400  # size of the uplink's status message
 
 
 class RuleData(msgspec.Struct, frozen=True):
-    """One rule, or the uplink's own messages where `index` is None."""
+    """The data rate of one publish rule, or of the uplink's own messages if `index` is None."""
 
     uplink: str
     index: int | None
@@ -38,43 +38,45 @@ class RuleData(msgspec.Struct, frozen=True):
 
     @property
     def bytes_per_month(self) -> float:
-        """Of 30 days."""
+        """The data volume in 30 days."""
         return self.bytes_per_s * MONTH_S
 
 
 def data_of(compiled: Compiled, costs: list[LinkCost], *, share: float) -> list[RuleData]:
-    """`share`: of the values that change from one scan to the next, 0 to 1."""
+    """Estimate the data rate of each rule. `share` is the fraction of values (0 to 1) that change per scan."""
     site = compiled.site
     periods_ns = periods_of(compiled, costs)
     routes = RuleCompiler(site).routes
-    found = [
-        RuleData(one.name, None, "status", _status(one))
-        for one in site.uplinks.values()
-        if one.model.statuses_per_s
+    rates = [
+        RuleData(uplink_spec.name, None, "status", _status(uplink_spec))
+        for uplink_spec in site.uplinks.values()
+        if uplink_spec.model.statuses_per_s
     ]
     for rule in site.publish:
-        kept = kept_rule(rule)
+        stored_rule = kept_rule(rule)
         uplink, sample, per_s = site.uplinks[rule.uplink], SampleValues(), 0.0
-        for lane, columns in columns_of(kept, compiled.layouts).items():
-            stream = Stream(name=kept.name, policy=policy_of(kept.report), lane=lane, columns=columns)
+        for lane, columns in columns_of(stored_rule, compiled.layouts).items():
+            stream = Stream(
+                name=stored_rule.name, policy=policy_of(stored_rule.report), lane=lane, columns=columns
+            )
             for flow in flows_of(stream, periods_ns, share):
                 batch = sample.batch(flow)
                 sizes = [
                     len(topic) + len(payload) + AROUND_BYTES
-                    for route in routes(kept.name, flow.layout)
+                    for route in routes(stored_rule.name, flow.layout)
                     for topic, payload in route.messages(batch, historical=False)
                 ] or [len(batch.values) * METRIC_BYTES + RECORD_BYTES]
                 per_s += flow.per_s * packets_bytes(sizes, is_tls=_is_tls(uplink))
-        found.append(RuleData(rule.uplink, rule.index, rule.about, per_s))
-    return found
+        rates.append(RuleData(rule.uplink, rule.index, rule.about, per_s))
+    return rates
 
 
 def packets_bytes(sizes: list[int], *, is_tls: bool) -> float:
-    """What messages that go together, and their acknowledgements, take on the line."""
+    """Return the network bytes for messages sent together, including their acknowledgements."""
     size = sum(sizes)
     segments = math.ceil(size / SEGMENT_BYTES)
-    answer = len(sizes) * ANSWER_BYTES + HEADERS_BYTES * (1 + BARE_SHARE)
-    return size + segments * HEADERS_BYTES + answer + (2 * TLS_BYTES if is_tls else 0)
+    ack_bytes = len(sizes) * ANSWER_BYTES + HEADERS_BYTES * (1 + BARE_SHARE)
+    return size + segments * HEADERS_BYTES + ack_bytes + (2 * TLS_BYTES if is_tls else 0)
 
 
 def _status(uplink: UplinkSpec) -> float:
@@ -86,6 +88,6 @@ def _is_tls(uplink: UplinkSpec) -> bool:
 
 
 def by_uplink(data: list[RuleData]) -> Iterator[tuple[str, float]]:
-    """Bytes of a month of each uplink."""
-    for name in dict.fromkeys(one.uplink for one in data):
-        yield name, sum(one.bytes_per_month for one in data if one.uplink == name)
+    """Yield each uplink's name and monthly data volume in bytes."""
+    for name in dict.fromkeys(rate.uplink for rate in data):
+        yield name, sum(rate.bytes_per_month for rate in data if rate.uplink == name)

@@ -1,4 +1,4 @@
-"""Which types of documents there are. Drivers are loaded when one is needed."""
+"""The registry of document types. Drivers are loaded on demand."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from typing import Final
 from gateway.core.document import DocumentKind
 from gateway.pipeline.plan.plugins import document_types, driver_plugin
 
-_JSON: Final = "json"  # of no protocol
+_JSON: Final = "json"  # built in; belongs to no driver
 
 
 class DocumentKinds(Mapping[str, DocumentKind]):
-    """Type → who reads and writes it: the drivers' own, each imported when it is asked for."""
+    """Maps each document type to its reader and writer, imported from the driver on first use."""
 
     def __getitem__(self, name: str) -> DocumentKind:
         if name == _JSON:

@@ -1,4 +1,4 @@
-"""Maps for documents put to use."""
+"""Compiles document maps into translators."""
 
 from __future__ import annotations
 
@@ -15,52 +15,54 @@ from gateway.pipeline.translate.document import DocumentTranslator, compile_docu
 from gateway.pipeline.translate.document_spec import DocumentSpec, FieldSpec, Form, OutputSpec, SetSpec
 from gateway.pipeline.translate.faults import RuleError
 
-SYSTEMS: Final = "systems"  # the table that a site fills: names of authorities and code systems → addresses
-SYSTEM_NAMES: Final = "system-names"  # the reverse
+SYSTEMS: Final = "systems"  # site-defined table: authority and code system names → URIs
+SYSTEM_NAMES: Final = "system-names"  # the reverse table
 NO_SYSTEMS: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 def document_translator(
-    one: DocumentMap,
+    document_map: DocumentMap,
     *,
     gateway: str,
     site: str,
     patients: AssignedPatients | None = None,
     systems: Mapping[str, str] = NO_SYSTEMS,
 ) -> DocumentTranslator:
-    """The map compiled. Raises `ConfigError` with every fault and its place.
+    """Compile a document map. Raises `ConfigError` listing each error and its location.
 
-    `patients`: None where nobody knows whose values devices measure. `systems`: see `DocumentsSection`.
+    `patients` is None if devices are not assigned to patients. For `systems`, see `DocumentsSection`.
     """
     try:
         return compile_document_map(
-            spec_of(one, systems), DocumentKinds(), gateway=gateway, site=site, patients=patients
+            spec_of(document_map, systems), DocumentKinds(), gateway=gateway, site=site, patients=patients
         )
     except RuleError as error:
         placed = [
             Problem(_in_file(problem.path), problem.found, problem.expected) for problem in error.problems
         ]
-        raise ConfigError("\n".join(one.located(placed))) from None
+        raise ConfigError("\n".join(document_map.located(placed))) from None
 
 
 def _in_file(path: tuple[str | int, ...]) -> tuple[str | int, ...]:
     return path if path[0] in {"write", "shapes"} else ("read", *path)
 
 
-def spec_of(one: DocumentMap, systems: Mapping[str, str] = NO_SYSTEMS) -> DocumentSpec:
-    """The map in translate's words."""
-    tables = {**one.shared.tables}
-    known = tables[SYSTEMS] = {**tables.get(SYSTEMS, {}), **systems}
-    tables[SYSTEM_NAMES] = {str(address): name for name, address in known.items()}
+def spec_of(document_map: DocumentMap, systems: Mapping[str, str] = NO_SYSTEMS) -> DocumentSpec:
+    """Convert a document map to the translator's `DocumentSpec`."""
+    tables = {**document_map.shared.tables}
+    system_table = tables[SYSTEMS] = {**tables.get(SYSTEMS, {}), **systems}
+    tables[SYSTEM_NAMES] = {str(address): name for name, address in system_table.items()}
     return DocumentSpec(
-        shapes=one.shared.shapes,
+        shapes=document_map.shared.shapes,
         tables=tables,
-        type=one.read.type,
-        when=tuple(one.read.when.items()),
-        one_of=tuple(one.read.one_of),
-        each=one.read.each,
-        patient=None if one.read.patient is None else (one.read.patient.device, one.read.patient.time),
-        needs_patient=one.read.patient is None or one.read.patient.needed,
+        type=document_map.read.type,
+        when=tuple(document_map.read.when.items()),
+        one_of=tuple(document_map.read.one_of),
+        each=document_map.read.each,
+        patient=None
+        if document_map.read.patient is None
+        else (document_map.read.patient.device, document_map.read.patient.time),
+        needs_patient=document_map.read.patient is None or document_map.read.patient.needed,
         fields=tuple(
             FieldSpec(
                 name=name,
@@ -71,7 +73,7 @@ def spec_of(one: DocumentMap, systems: Mapping[str, str] = NO_SYSTEMS) -> Docume
                 values=tuple(field.values.items()),
                 when=tuple(field.when.items()),
             )
-            for name, field in one.read.fields.items()
+            for name, field in document_map.read.fields.items()
         ),
         outputs=tuple(
             OutputSpec(
@@ -79,18 +81,22 @@ def spec_of(one: DocumentMap, systems: Mapping[str, str] = NO_SYSTEMS) -> Docume
                 type=write.type,
                 body=write.body,
                 sets=tuple(
-                    SetSpec(at=at, text=made.text, needs=made.needs or "")
+                    SetSpec(at=at, text=assignment.text, needs=assignment.needs or "")
                     for at, several in write.sets.items()
-                    for made in several
+                    for assignment in several
                 ),
             )
-            for write in one.write
+            for write in document_map.write
         ),
     )
 
 
-def as_bytes(given: Any) -> bytes:
-    """A document as a case has it: a text, an object as JSON, or lines, each of which then ends with CR."""
-    if isinstance(given, list):
-        return "".join(f"{line}\r" for line in given).encode()
-    return given.encode() if isinstance(given, str) else json.dumps(given, ensure_ascii=False).encode()
+def as_bytes(case_input: Any) -> bytes:
+    """Encode a test case's document: a string as is, a list as CR-terminated lines, an object as JSON."""
+    if isinstance(case_input, list):
+        return "".join(f"{line}\r" for line in case_input).encode()
+    return (
+        case_input.encode()
+        if isinstance(case_input, str)
+        else json.dumps(case_input, ensure_ascii=False).encode()
+    )

@@ -1,4 +1,4 @@
-"""The expressions of a configuration, compiled: what each tag shows, and what a command gives the device."""
+"""Compiles tag expressions, which convert values read from and written to devices."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from gateway.pipeline.translate.units import UnitError, conversion
 
 
 class Expressions(msgspec.Struct):
-    """Of all links."""
+    """The compiled expressions of all links."""
 
     blocks: dict[Layout, BlockExpressions]
     tags: dict[str, TagExpression]  # by device/tag
@@ -35,34 +35,38 @@ class Expressions(msgspec.Struct):
 
 
 def compile_expressions(site: Site, layouts: Iterable[Layout]) -> Expressions:
-    """Compile them all; `problems` has each fault with its place."""
-    made = Expressions({}, {}, {}, [])
+    """Compile all tag expressions. Errors are collected in the result's `problems`."""
+    expressions = Expressions({}, {}, {}, [])
     for device in site.devices.values():
         for spec in tags_with(device.tags, _is_read_otherwise).values():
-            source = _source(spec, made.problems)
+            source = _source(spec, expressions.problems)
             if source is not None:
-                _compile_tag(spec, source, made)
-    if made.tags:
+                _compile_tag(spec, source, expressions)
+    if expressions.tags:
         for layout in layouts:
-            tags = {point.tag: made.tags[point.name] for point in layout.points if point.name in made.tags}
+            tags = {
+                point.tag: expressions.tags[point.name]
+                for point in layout.points
+                if point.name in expressions.tags
+            }
             if tags:
-                made.blocks[layout] = BlockExpressions(layout, tags)
-    return made
+                expressions.blocks[layout] = BlockExpressions(layout, tags)
+    return expressions
 
 
 def _is_read_otherwise(model: Tag) -> bool:
-    """Whether it shows something else than its device says."""
+    """Return whether an expression or unit conversion changes the value read from the device."""
     return is_read(model) and model.is_calculated
 
 
 def _source(spec: TagSpec, problems: list[Problem]) -> str | None:
-    """The expression of a tag that has one, or whose unit is converted."""
+    """Return the source of a tag's expression or unit conversion, or None."""
     convert = spec.model.convert
     if convert is None:
         return spec.model.expr
     if spec.model.value_type() not in {ValueType.INT, ValueType.FLOAT}:
-        found = f"convert of a {spec.model.value_type().value}"
-        problems.append(Problem((*spec.path, "convert"), found, "no convert, as only numbers have units"))
+        actual = f"convert of a {spec.model.value_type().value}"
+        problems.append(Problem((*spec.path, "convert"), actual, "no convert, as only numbers have units"))
         return None
     try:
         return conversion(convert.source, convert.to)
@@ -71,70 +75,74 @@ def _source(spec: TagSpec, problems: list[Problem]) -> str | None:
         return None
 
 
-def _compile_tag(spec: TagSpec, source: str, made: Expressions) -> None:
-    given, shown = spec.model.value_type(), spec.point.type
-    if given not in KIND_OF:
-        made.problems.append(Problem((*spec.path, "expr"), f"expr of {given.value}", "no expr"))
+def _compile_tag(spec: TagSpec, source: str, expressions: Expressions) -> None:
+    raw_type, result_type = spec.model.value_type(), spec.point.type
+    if raw_type not in KIND_OF:
+        expressions.problems.append(Problem((*spec.path, "expr"), f"expr of {raw_type.value}", "no expr"))
         return
     try:
-        expression = _compiled(source, KIND_OF[given])
+        expression = _compiled(source, KIND_OF[raw_type])
     except ExpressionError as error:
         more = "; other tags in a tag without an address" if error.found.startswith("the name ") else ""
-        made.problems.append(Problem((*spec.path, "expr"), error.found, error.expected + more))
+        expressions.problems.append(Problem((*spec.path, "expr"), error.found, error.expected + more))
         return
-    if not _gives(expression.kind, shown):
-        found = f"an expression that gives {expression.kind.value}"
-        made.problems.append(
-            Problem((*spec.path, "expr"), found, f"{KIND_OF[shown].value}, or another result:")
+    if not _gives(expression.kind, result_type):
+        actual = f"an expression that gives {expression.kind.value}"
+        expressions.problems.append(
+            Problem((*spec.path, "expr"), actual, f"{KIND_OF[result_type].value}, or another result:")
         )
         return
     if "value" not in expression.names:
-        made.problems.append(Problem((*spec.path, "expr"), "an expression without value", "value in it"))
+        expressions.problems.append(
+            Problem((*spec.path, "expr"), "an expression without value", "value in it")
+        )
         return
     beyond = spec.model.out_of_range
-    made.tags[spec.point.name] = TagExpression(spec.point, given, expression, beyond.below, beyond.above)
+    expressions.tags[spec.point.name] = TagExpression(
+        spec.point, raw_type, expression, beyond.below, beyond.above
+    )
     write = spec.model.write
     if write is None:
         return
     if write.expr is not None:
-        _compile_write(spec, write.expr, given, made)
+        _compile_write(spec, write.expr, raw_type, expressions)
         return
-    inverse = invert(expression, into=given)
+    inverse = invert(expression, into=raw_type)
     if inverse is None:
-        found = f"write for {source!r}, which cannot be reversed"
+        actual = f"write for {source!r}, which cannot be reversed"
         expected = "expr: under write, which says what the device is given for a value"
-        made.problems.append(Problem((*spec.path, "write"), found, expected))
+        expressions.problems.append(Problem((*spec.path, "write"), actual, expected))
         return
-    made.writes[spec.point.name] = inverse
+    expressions.writes[spec.point.name] = inverse
 
 
-def _compile_write(spec: TagSpec, source: str, given: ValueType, made: Expressions) -> None:
+def _compile_write(spec: TagSpec, source: str, raw_type: ValueType, expressions: Expressions) -> None:
     try:
         expression = compile_expression(source, value=KIND_OF[spec.point.type], names=("value",))
     except ExpressionError as error:
-        made.problems.append(Problem((*spec.path, "write", "expr"), error.found, error.expected))
+        expressions.problems.append(Problem((*spec.path, "write", "expr"), error.found, error.expected))
         return
-    if not _gives(expression.kind, given) or expression.names != ("value",):
-        found = f"an expression that gives {expression.kind.value}"
+    if not _gives(expression.kind, raw_type) or expression.names != ("value",):
+        actual = f"an expression that gives {expression.kind.value}"
         if expression.names != ("value",):
-            found = "an expression without value"
-        expected = f"{KIND_OF[given].value}, made from value, for the device"
-        made.problems.append(Problem((*spec.path, "write", "expr"), found, expected))
+            actual = "an expression without value"
+        expected = f"{KIND_OF[raw_type].value}, made from value, for the device"
+        expressions.problems.append(Problem((*spec.path, "write", "expr"), actual, expected))
         return
-    call, is_float = expression.call, given is ValueType.FLOAT
+    call, is_float = expression.call, raw_type is ValueType.FLOAT
 
     def write(value: Value) -> Value:
-        made_value: Value = call(value)
-        return float(made_value) if is_float and isinstance(made_value, int) else made_value
+        raw_value: Value = call(value)
+        return float(raw_value) if is_float and isinstance(raw_value, int) else raw_value
 
-    made.writes[spec.point.name] = write
+    expressions.writes[spec.point.name] = write
 
 
-def _gives(kind: Kind, wanted: ValueType) -> bool:
-    return kind is KIND_OF[wanted] or (kind is Kind.INT and wanted is ValueType.FLOAT)
+def _gives(kind: Kind, required: ValueType) -> bool:
+    return kind is KIND_OF[required] or (kind is Kind.INT and required is ValueType.FLOAT)
 
 
 @functools.lru_cache(maxsize=4096)
 def _compiled(source: str, kind: Kind) -> Expression:
-    """Devices of one template share theirs."""
+    """Compile an expression, cached so that devices with the same template share it."""
     return compile_expression(source, value=kind)

@@ -1,4 +1,4 @@
-"""`gateway plan` on history: which points have one, and what recording it costs besides what is published."""
+"""The history part of `gateway plan`: which points are recorded, and the cost beyond publishing."""
 
 from __future__ import annotations
 
@@ -11,45 +11,45 @@ from gateway.pipeline.plan.history_rule import counted_columns, recorded
 
 
 class HistoryCost(msgspec.Struct, frozen=True):
-    """Points by who records them."""
+    """Point counts, split by whether a publish rule or the history records them."""
 
-    points: int  # in the configuration
-    published: int  # recorded by a publish rule as finely: no second copy
+    points: int  # total in the configuration
+    published: int  # already recorded in enough detail by a publish rule
     own: int  # recorded for history alone
-    own_per_s: float  # of those values, at most: when each changes with each scan; without continuous scans
+    own_per_s: float  # maximum values/s of the `own` points, excluding continuous scans
 
 
 def history_cost(compiled: Compiled) -> HistoryCost | None:
-    """None where no history is configured."""
+    """Return the cost of recording history, or None if no history is configured."""
     history = compiled.site.journal.history
     if history is None:
         return None
-    found = recorded(compiled.site, history, compiled.layouts)
+    recording = recorded(compiled.site, history, compiled.layouts)
     counted = {} if compiled.windows is None else counted_columns(compiled.site, compiled.windows.counted)
-    own = {layout: {*columns, *counted.get(layout, ())} for layout, columns in found.own.items()}
-    own_count = sum(map(len, own.values()))
+    history_only = {layout: {*columns, *counted.get(layout, ())} for layout, columns in recording.own.items()}
+    own_count = sum(map(len, history_only.values()))
     per_s = 0.0
-    for layout, columns in own.items():
+    for layout, columns in history_only.items():
         scan = compiled.site.scans.get(layout.scan)
         if scan is not None and scan.every_ns:
             per_s += len(columns) * 1e9 / scan.every_ns
     return HistoryCost(
         points=sum([len(layout) for layout in compiled.layouts if not layout.is_inner]),
-        published=sum(map(len, (*found.published.values(), *found.own.values()))) - own_count,
+        published=sum(map(len, (*recording.published.values(), *recording.own.values()))) - own_count,
         own=own_count,
         own_per_s=per_s,
     )
 
 
 def history_lines(compiled: Compiled) -> list[str]:
-    """For people; empty where there is nothing to say."""
+    """Return the history summary for `gateway plan`, or no lines if no history is configured."""
     history, cost = compiled.site.journal.history, history_cost(compiled)
     if history is None or cost is None:
         return []
-    own = f"{cost.own} for history alone, at most {cost.own_per_s:.1f} values/s more"
-    what = f"{cost.published + cost.own} of {cost.points} points"
-    kept = f"kept {duration_text(history.keep_ns)} of running time within {size(history.max_bytes)}"
+    history_only_text = f"{cost.own} for history alone, at most {cost.own_per_s:.1f} values/s more"
+    coverage = f"{cost.published + cost.own} of {cost.points} points"
+    retention = f"kept {duration_text(history.keep_ns)} of running time within {size(history.max_bytes)}"
     return [
-        f"history: {what}, {kept}",
-        f"         {cost.published} as published, {own if cost.own else 'none twice'}",
+        f"history: {coverage}, {retention}",
+        f"         {cost.published} as published, {history_only_text if cost.own else 'none twice'}",
     ]

@@ -1,4 +1,4 @@
-"""What history records by itself: matched points that no publish rule records as finely already."""
+"""Selects the points recorded only for history: matched points that no publish rule records in enough detail."""
 
 from __future__ import annotations
 
@@ -17,52 +17,52 @@ from gateway.pipeline.flow.report import ReportOn, ReportPolicy
 from gateway.pipeline.plan.subscriptions import LANES, by_lane
 from gateway.pipeline.translate.match import Match, select
 
-if TYPE_CHECKING:  # a site without windows does not load them
+if TYPE_CHECKING:  # not imported at run time unless the site has windows
     from gateway.pipeline.windows.plan import WindowPlan
 
-STREAM: Final = "history"  # its name in the journal; a publish rule's has spaces in it
+STREAM: Final = "history"  # cannot clash with publish rule streams, whose names contain spaces
 READINGS_STREAM: Final = "history-readings"  # every reading of the tags that windows count
 
 
 class Recorded(msgspec.Struct, frozen=True):
-    """Columns that history takes, by who records them."""
+    """The columns in the history, split into those recorded by a publish rule and those only for history."""
 
-    published: Mapping[Layout, tuple[int, ...]]  # a publish rule does: no second copy
+    published: Mapping[Layout, tuple[int, ...]]  # recorded by a publish rule, so no second copy is needed
     own: Mapping[Layout, tuple[int, ...]]
 
 
 def history_streams(
     site: Site, layouts: Iterable[Layout], notes: Iterable[Layout] = (), windows: WindowPlan | None = None
 ) -> list[Stream]:
-    """For the hub, one for each lane that has something; none without `journal: history`.
+    """Return the history streams for the hub, per non-empty lane, or none without `journal: history`.
 
-    `notes`: of servers, of which past events are recorded here too.
+    `notes` are the servers' note layouts, whose events are also recorded.
     """
     history = site.journal.history
     if history is None:
         return []
     report = history.report
     policy = ReportPolicy(on=ReportOn(report.on), min_ns=report.min_ns, heartbeat_ns=report.heartbeat_ns)
-    found: dict[Priority, dict[Layout, tuple[int, ...]]] = {lane: {} for lane in LANES}
+    by_priority: dict[Priority, dict[Layout, tuple[int, ...]]] = {lane: {} for lane in LANES}
     counted = {} if windows is None else counted_columns(site, windows.counted)
     readings: dict[Priority, dict[Layout, tuple[int, ...]]] = {lane: {} for lane in LANES}
-    for layout, wanted in counted.items():
-        for lane, own in by_lane(layout, wanted):
-            readings[lane][layout] = own
-    for layout, wanted in recorded(site, history, layouts).own.items():
+    for layout, matched in counted.items():
+        for lane, lane_columns in by_lane(layout, matched):
+            readings[lane][layout] = lane_columns
+    for layout, matched in recorded(site, history, layouts).own.items():
         others = (
-            [column for column in wanted if column not in counted[layout]] if layout in counted else wanted
+            [column for column in matched if column not in counted[layout]] if layout in counted else matched
         )
-        for lane, own in by_lane(layout, others):
-            found[lane][layout] = own
+        for lane, lane_columns in by_lane(layout, others):
+            by_priority[lane][layout] = lane_columns
     events = {event_point(name) for name in site.links}
-    found[Priority.NORMAL].update({layout: (0,) for layout in notes if layout.points[0] in events})
-    streams = (STREAM, policy, found), (READINGS_STREAM, ReportPolicy(on=ReportOn.SCAN), readings)
+    by_priority[Priority.NORMAL].update({layout: (0,) for layout in notes if layout.points[0] in events})
+    streams = (STREAM, policy, by_priority), (READINGS_STREAM, ReportPolicy(on=ReportOn.SCAN), readings)
     return [
-        Stream(name=name, policy=own_policy, lane=lane, columns=own)
+        Stream(name=name, policy=own_policy, lane=lane, columns=lane_columns)
         for name, own_policy, lanes in streams
-        for lane, own in lanes.items()
-        if own
+        for lane, lane_columns in lanes.items()
+        if lane_columns
     ]
 
 
@@ -84,7 +84,7 @@ def counted_columns(site: Site, counted: Mapping[Layout, Collection[int]]) -> di
 def recorded_each_scan(
     site: Site, counted: Mapping[Layout, Collection[int]]
 ) -> dict[Layout, tuple[int, ...]]:
-    """Return columns, at least those of `counted`, of which the journal has each reading."""
+    """Return columns, including at least those of `counted`, for which the journal has every reading."""
     history = site.journal.history
     if history is not None and ("report" not in history.model_fields_set or history.report.on == "scan"):
         return recorded_at_all(site, counted)
@@ -96,44 +96,49 @@ def _each_scan(history: HistorySection) -> HistorySection:
 
 
 def recorded(site: Site, history: HistorySection, layouts: Iterable[Layout]) -> Recorded:
-    """Who records what of the matched points."""
+    """Split the matched points into those that a publish rule records and those that history must record."""
     match = Match(tuple(history.match))
     others = [Match(tuple(rule.model.match)) for rule in site.publish if is_as_fine(rule.model, history)]
     published: dict[Layout, tuple[int, ...]] = {}
-    own: dict[Layout, tuple[int, ...]] = {}
+    history_only: dict[Layout, tuple[int, ...]] = {}
     for layout in layouts:
-        wanted = _columns(layout, match)
-        theirs = [_columns(layout, other) for other in others]
-        if wanted in theirs or not any(theirs):  # all or none, as it is mostly
-            published[layout], own[layout] = (wanted, ()) if wanted in theirs else ((), wanted)
+        matched = _columns(layout, match)
+        rule_columns = [_columns(layout, other) for other in others]
+        if matched in rule_columns or not any(rule_columns):  # fast path for the usual case: all or none
+            published[layout], history_only[layout] = (
+                (matched, ()) if matched in rule_columns else ((), matched)
+            )
             continue
-        taken = set().union(*theirs)
-        published[layout] = tuple(column for column in wanted if column in taken)
-        own[layout] = tuple(column for column in wanted if column not in taken)
-    return Recorded(published, own)
+        covered = set().union(*rule_columns)
+        published[layout] = tuple(column for column in matched if column in covered)
+        history_only[layout] = tuple(column for column in matched if column not in covered)
+    return Recorded(published, history_only)
 
 
 def recorded_at_all(site: Site, layouts: Iterable[Layout]) -> dict[Layout, tuple[int, ...]]:
-    """Columns of which the journal has what a history has, whoever records it, and for however long."""
+    """Return the columns that are journaled in enough detail for history, by any rule and for any duration."""
     history = site.journal.history
     if history is None:
         return dict(recorded(site, HistorySection.model_validate({}), layouts).published)
-    found = recorded(site, history, layouts)
-    return {layout: (*found.published[layout], *own) for layout, own in found.own.items()}
+    recording = recorded(site, history, layouts)
+    return {
+        layout: (*recording.published[layout], *history_only)
+        for layout, history_only in recording.own.items()
+    }
 
 
 def is_as_fine(rule: Publish, history: HistorySection) -> bool:
-    """Whether everything that history would record of a point is in what a publish rule records."""
-    theirs, ours = rule.report, history.report
+    """Return whether a publish rule records every value of a point that history would record."""
+    rule_report, history_report = rule.report, history.report
     if rule.buffer.full == "thin":
-        return False  # what waits for its uplink may be made thinner
+        return False  # the backlog may be thinned
     if rule.buffer.durability == "spill":
-        return False  # what the uplink takes in time never comes to the disk
-    if theirs.on == "scan":
+        return False  # values delivered promptly are never written to disk
+    if rule_report.on == "scan":
         return True
-    if ours.on == "scan" or theirs.min_ns > ours.min_ns:
+    if history_report.on == "scan" or rule_report.min_ns > history_report.min_ns:
         return False
-    return not ours.heartbeat_ns or 0 < theirs.heartbeat_ns <= ours.heartbeat_ns
+    return not history_report.heartbeat_ns or 0 < rule_report.heartbeat_ns <= history_report.heartbeat_ns
 
 
 def _columns(layout: Layout, match: Match) -> tuple[int, ...]:

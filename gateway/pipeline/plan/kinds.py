@@ -1,4 +1,4 @@
-"""The drivers and uplinks that users can write: a site never imports those that it does not name."""
+"""The drivers and uplinks available in a configuration. Only those that a site uses are imported."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class _Drivers(Mapping[str, DriverModels]):
     """The models of every driver that a link can have."""
 
     def __init__(self) -> None:
-        self._known: Final[dict[str, DriverModels]] = {}  # asked for with each tag
+        self._known: Final[dict[str, DriverModels]] = {}  # cached because it is looked up for every tag
 
     def __getitem__(self, kind: str) -> DriverModels:
         models = self._known.get(kind)
@@ -50,7 +50,7 @@ class _Drivers(Mapping[str, DriverModels]):
 
 
 class _Unusable(Mapping[str, str]):
-    """Why a driver that there should be cannot be used."""
+    """Maps each unusable built-in or installed driver to the reason."""
 
     def __getitem__(self, kind: str) -> str:
         if kind not in self:
@@ -70,7 +70,7 @@ class _Unusable(Mapping[str, str]):
 
 
 class _Documents(Mapping[str, DocumentModels]):
-    """The models of every driver that a source or destination of documents can have."""
+    """The configuration models of every driver that provides document sources or destinations."""
 
     def __getitem__(self, kind: str) -> DocumentModels:
         models = document_models(kind) if kind in driver_names() else None
@@ -92,7 +92,7 @@ def _secret_files() -> dict[str, str]:
 
 def state_secrets() -> tuple[SecretFile, ...]:
     """Return the secret files in the state directory, including those of features and drivers."""
-    from gateway.disk.secret_files import declared_secrets  # only for backups
+    from gateway.disk.secret_files import declared_secrets  # lazy import: only needed for backups
 
     return declared_secrets(_secret_files())
 
@@ -103,9 +103,9 @@ def kinds(
     tried: Mapping[str, bytes] | None = None,
     instead: Mapping[Path, bytes | None] | None = None,
 ) -> Kinds:
-    """The models of what users write, for every kind there is. Imports only what is asked for.
+    """Return the configuration models of all drivers and uplinks, imported on demand.
 
-    `state`: the gateway's state directory; None: the usual one. `tried` and `instead`: as `Kinds` has them.
+    `state` is the gateway's state directory, or None for the default. For `tried` and `instead`, see `Kinds`.
     """
     return Kinds(
         drivers=_Drivers(),

@@ -1,4 +1,4 @@
-"""The journal's layouts for what is no tag: the notes of servers, and the events of features."""
+"""Journal layouts for data other than tags: server notes and feature events."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from gateway.config.site import Site
 from gateway.core.point import Layout, Point
 
 
-def note_layouts(site: Site, known: Iterable[Layout]) -> Iterator[Layout]:
-    """Of the layouts `known` from before, those that say the same go on being used."""
-    before = {layout.points: layout for layout in known}
-    noted: dict[str, list[Point]] = {}
-    for one in noted_of(site.expose):
-        noted.setdefault(one.point.device, []).append(one.point)
-    for device, points in noted.items():
+def note_layouts(site: Site, previous: Iterable[Layout]) -> Iterator[Layout]:
+    """Yield the layouts for notes and events, reusing unchanged ones from `previous`."""
+    before = {layout.points: layout for layout in previous}
+    points_by_device: dict[str, list[Point]] = {}
+    for note in noted_of(site.expose):
+        points_by_device.setdefault(note.point.device, []).append(note.point)
+    for device, points in points_by_device.items():
         yield before.get(tuple(points)) or Layout(device=device, scan="", points=points)
     for link in site.links.values():
         model = link.model

@@ -1,4 +1,4 @@
-"""What a configuration leaves open to anybody on the network: warnings of `gateway check`."""
+"""Security warnings of `gateway check` about what a configuration exposes to the network."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class WeakLink(Protocol):
     """The model of a link that allows settings which work but are insecure."""
 
     def weaknesses(self) -> Iterable[Problem]:
-        """Return such settings, with paths relative to the link."""
+        """Return the insecure settings, with paths relative to the link."""
         ...
 
 
@@ -30,22 +30,22 @@ def _weak_links(site: Site) -> Iterator[Problem]:
 
 
 def open_doors(site: Site) -> Iterator[Problem]:
-    """Where somebody who is not meant can read, write, take part, or listen in."""
+    """Yield a warning for each setting that lets an unauthorised party read, write, join or eavesdrop."""
     if not is_local(site.http.host):
-        found = f"the HTTP service on {site.http}, where anybody reads values and status"
-        yield Problem(("http", "listen"), found, "127.0.0.1, or a firewall that says who may come")
+        actual = f"the HTTP service on {site.http}, where anybody reads values and status"
+        yield Problem(("http", "listen"), actual, "127.0.0.1, or a firewall that says who may come")
         if site.callers:
-            found = f"commands over HTTP on {site.http} without encryption: tokens can be read on the way"
-            yield Problem(("http", "commands"), found, "127.0.0.1, behind a proxy with TLS")
+            actual = f"commands over HTTP on {site.http} without encryption: tokens can be read on the way"
+            yield Problem(("http", "commands"), actual, "127.0.0.1, behind a proxy with TLS")
     yield from _weak_links(site)
-    written = {rule.link for rule in site.expose if any(one.model.write for one in rule.points)}
+    written = {rule.link for rule in site.expose if any(point.model.write for point in rule.points)}
     for name, link in site.links.items():
         if name not in written or not isinstance(link.model, ServerLink):
             continue
         address = link.model.open_to_anybody()
         if address is not None and not is_local(address.host):
-            found = f"a server on {address} that anybody may write to"
-            yield Problem((*link.path, "listen"), found, f"{link.model.guard}, or no write: under expose")
+            actual = f"a server on {address} that anybody may write to"
+            yield Problem((*link.path, "listen"), actual, f"{link.model.guard}, or no write: under expose")
     for uplink in site.uplinks.values():
         for problem in uplink.model.listeners_problems(is_local):
             yield msgspec.structs.replace(problem, path=(*uplink.path, *problem.path))

@@ -1,4 +1,4 @@
-"""The part that a feature has in compiling a site: `Feature.compile` refers to a `Planner`."""
+"""Feature hooks for compiling a site. `Feature.compile` refers to a `Planner`."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ _log = logging.getLogger("gateway.config")
 
 
 class PlanInput(msgspec.Struct, frozen=True, kw_only=True):
-    """What the host has compiled of a site without errors."""
+    """The input to a feature's planner: the successfully compiled core of a site."""
 
     site: Site
-    layouts: Sequence[Layout]  # of all tags
-    notes: Sequence[Layout]  # of servers' notes, and of `Site.events`
+    layouts: Sequence[Layout]  # layouts of all tags
+    notes: Sequence[Layout]  # layouts of server notes and `Site.events`
     links: Sequence[object]  # the compiled links and servers
 
 
 class Planner(msgspec.Struct, frozen=True, kw_only=True):
-    """A feature's functions for compiling. Each is optional, and none does I/O.
+    """A feature's compile hooks. Each is optional, and none does I/O.
 
-    `errors` returns lines such as those of `Site.located`; any line refuses the configuration.
-    `plan` runs if there are no errors, and returns what `Compiled.plan` finds by type, or None.
+    `errors` returns lines like those of `Site.located`; any line rejects the configuration.
+    `plan` runs if there are no errors, and returns the object that `Compiled.plan` looks up by type, or None.
     `warnings` receives the site and that plan, for `gateway check` and the console.
-    `columns` returns columns for the signal list: by heading, the text for each point's name.
+    `columns` returns columns for the signal list, as heading → point name → text.
     """
 
     errors: Callable[[Site], Iterable[str]] | None = None
@@ -78,7 +78,7 @@ class Planners:
         return plans
 
     def warnings(self, plans: Mapping[str, object]) -> list[Problem]:
-        """Return the features' warnings, and one for each feature that fails to find them."""
+        """Return the features' warnings, plus one for each feature whose hook fails."""
         problems: list[Problem] = []
         for feature, planner in self._planners.values():
             with _guarded(feature, lambda reason: problems.append(_failure(reason, "its warnings are"))):
@@ -125,8 +125,8 @@ def _failure(reason: str, missing: str) -> Problem:
 
 
 def _planner_of(feature: InstalledFeature) -> Planner:
-    where = f"feature {feature.name}"
-    planner = loaded(where, lambda: feature.load(feature.declared.compile))
+    origin = f"feature {feature.name}"
+    planner = loaded(origin, lambda: feature.load(feature.declared.compile))
     if not isinstance(planner, Planner):
-        raise PluginFault(f"{where} has {type(planner).__name__} as its planner, expected a Planner")
+        raise PluginFault(f"{origin} has {type(planner).__name__} as its planner, expected a Planner")
     return planner

@@ -1,4 +1,4 @@
-"""Finds drivers: folders in `drivers`, and installed packages. Each is loaded when it is needed."""
+"""Discovers drivers in the `drivers` folder and in installed packages, and loads them on demand."""
 
 from __future__ import annotations
 
@@ -23,23 +23,23 @@ if TYPE_CHECKING:  # models are slow to import, and commands need none
 T = TypeVar("T")
 
 GROUP: Final = "edge_gateway.drivers"
-"""The group of entry points where a package names its driver: `hwmon = "hwmon.plugin:PLUGIN"`."""
+"""The entry point group in which a package registers its driver: `hwmon = "hwmon.plugin:PLUGIN"`."""
 
 
 @cache
 def driver_names() -> tuple[str, ...]:
-    """Every kind there is a folder or a package for, those of the gateway first. Loads none."""
+    """Return the names of all installed drivers, built-in ones first, without loading them."""
     shipped = [kind for kind in SHIPPED_DRIVERS if kind in _folders()]
     return tuple(dict.fromkeys([*shipped, *_folders(), *_packaged()]))
 
 
 @cache
 def driver_plugin(kind: str) -> DriverPlugin:
-    """What a driver offers. Raises `PluginFault` with what is wrong with it."""
+    """Load a driver's plug-in. Raises `PluginFault` with the reason on failure."""
     package = _packaged().get(kind)
     if kind in _folders():
-        where = f"folder {_folders()[kind]}"
-        return _checked(where, lambda: import_module(f"drivers.{kind}.plugin").PLUGIN)
+        origin = f"folder {_folders()[kind]}"
+        return _checked(origin, lambda: import_module(f"drivers.{kind}.plugin").PLUGIN)
     if package is None:
         raise PluginFault(f"there is no folder drivers/{kind}, and no package that brings it")
     return _checked(package_name(package), package.load)
@@ -47,13 +47,16 @@ def driver_plugin(kind: str) -> DriverPlugin:
 
 @cache
 def driver_fault(kind: str) -> str:
-    """Why no link can have this driver; empty where one can. Loads what a link needs."""
+    """Return why links cannot use a driver, or an empty string if they can.
+
+    Loads the parts that a link needs.
+    """
     try:
         plugin = driver_plugin(kind)
-        where = _where(kind)
+        origin = _where(kind)
         for part in (plugin.models, plugin.client):
-            if loaded(where, part) is None:
-                return f"{where} has no {part.__name__}()"
+            if loaded(origin, part) is None:
+                return f"{origin} has no {part.__name__}()"
     except PluginFault as error:
         return str(error)
     return ""
@@ -61,7 +64,7 @@ def driver_fault(kind: str) -> str:
 
 @cache
 def has_only_documents(kind: str) -> bool:
-    """Whether it is about documents alone: no link can have it, and is not meant to."""
+    """Return whether a driver handles only documents and is not meant for links."""
     try:
         plugin = driver_plugin(kind)
     except PluginFault:
@@ -72,81 +75,84 @@ def has_only_documents(kind: str) -> bool:
 
 @cache
 def document_types() -> Mapping[str, str]:
-    """Type of documents → the driver that knows it. One that does not load is named by `plugin_faults`."""
-    found: dict[str, str] = {}
+    """Map each document type to its driver. Drivers that fail to load are reported by `plugin_faults`."""
+    drivers_by_type: dict[str, str] = {}
     for kind in driver_names():
         try:
             plugin = driver_plugin(kind)
         except PluginFault:
             continue
-        found = {**dict.fromkeys(plugin.document_types, kind), **found}
-    return found
+        drivers_by_type = {**dict.fromkeys(plugin.document_types, kind), **drivers_by_type}
+    return drivers_by_type
 
 
 @cache
 def document_models(kind: str) -> DocumentModels | None:
-    """What users write of a driver's sources and destinations of documents; None where it has none."""
+    """Return the configuration models of a driver's document sources and destinations, or None."""
     try:
-        found = loaded(_where(kind), driver_plugin(kind).document_models)
-    except PluginFault:  # named by `plugin_faults`
+        models = loaded(_where(kind), driver_plugin(kind).document_models)
+    except PluginFault:  # reported by `plugin_faults`
         return None
-    return found if isinstance(found, DocumentModels) else None
+    return models if isinstance(models, DocumentModels) else None
 
 
 def source_of(kind: str) -> MakeSource:
-    """Makes sources of documents. Raises `PluginFault`."""
-    found = driver_plugin(kind).document_source()
-    if found is None:
+    """Return a driver's factory for document sources. Raises `PluginFault`."""
+    factory = driver_plugin(kind).document_source()
+    if factory is None:
         raise PluginFault(f"{_where(kind)} has no document_source()")
-    return found
+    return factory
 
 
 def destination_of(kind: str) -> MakeDestination:
-    """Makes destinations of documents. Raises `PluginFault`."""
-    found = driver_plugin(kind).document_destination()
-    if found is None:
+    """Return a driver's factory for document destinations. Raises `PluginFault`."""
+    factory = driver_plugin(kind).document_destination()
+    if factory is None:
         raise PluginFault(f"{_where(kind)} has no document_destination()")
-    return found
+    return factory
 
 
 def client_of(kind: str) -> CompileLink:
-    """`compile_link` of a driver. Raises `PluginFault`, also where that of a package fails."""
-    found = driver_plugin(kind).client()
-    if found is None:
+    """Return a driver's `compile_link`.
+
+    Raises `PluginFault`, as does the result if a third-party driver fails.
+    """
+    compiler = driver_plugin(kind).client()
+    if compiler is None:
         raise PluginFault(f"{_where(kind)} has no client()")
-    return found if kind in SHIPPED_DRIVERS else _guarded(found, _where(kind))
+    return compiler if kind in SHIPPED_DRIVERS else _guarded(compiler, _where(kind))
 
 
-def _guarded(compile_link: CompileLink, where: str) -> CompileLink:
+def _guarded(compile_link: CompileLink, origin: str) -> CompileLink:
     def compiled(
         link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[str, ScanClass]
     ) -> CompiledLink:
         try:
             parts = compile_link(link, devices, scans)
         except Exception as error:
-            raise PluginFault(f"{where} fails: {type(error).__name__}: {error}") from error
+            raise PluginFault(f"{origin} fails: {type(error).__name__}: {error}") from error
         if not isinstance(parts, CompiledLink):
-            raise PluginFault(f"{where} gives {type(parts).__name__}, which lacks a part of CompiledLink")
+            raise PluginFault(f"{origin} gives {type(parts).__name__}, which lacks a part of CompiledLink")
         return parts
 
     return compiled
 
 
 def server_of(kind: str) -> CompileServer:
-    """`compile_server` of a driver. Raises `PluginFault`."""
-    found = driver_plugin(kind).server()
-    if found is None:
+    """Return a driver's `compile_server`. Raises `PluginFault`."""
+    compiler = driver_plugin(kind).server()
+    if compiler is None:
         raise PluginFault(f"{_where(kind)} has no server()")
-    return found
+    return compiler
 
 
 def drivers_with(part: str) -> list[str]:
-    """The kinds that have this part, by its name in `DriverPlugin`. Loads none of the parts."""
+    """Return the drivers that implement the `DriverPlugin` method named `part`, without loading that part."""
     return [kind for kind in driver_names() if has_part(kind, part)]
 
 
 def has_part(kind: str, part: str) -> bool:
-    """Whether a driver has a part; not where nothing of it loads."""
+    """Return whether a driver implements a part. False if the driver fails to load."""
     try:
         plugin = driver_plugin(kind)
     except PluginFault:
@@ -155,35 +161,35 @@ def has_part(kind: str, part: str) -> bool:
 
 
 def part_of(kind: str, part: Callable[[DriverPlugin], T]) -> T:
-    """A part of a driver, for somebody who asked for that. Raises `PluginFault` where it does not load."""
+    """Load an explicitly requested part of a driver. Raises `PluginFault` on failure."""
     try:
         plugin = driver_plugin(kind)
         return loaded(_where(kind), lambda: part(plugin))
-    except PluginFault as fault:
-        raise PluginFault(f"driver {kind} cannot be used: {fault}") from fault
+    except PluginFault as error:
+        raise PluginFault(f"driver {kind} cannot be used: {error}") from error
 
 
 def missing_drivers() -> list[str]:
-    """The drivers that come with the gateway and are not there. Loads none."""
+    """Return the built-in drivers that are not installed, without loading any."""
     return [kind for kind in SHIPPED_DRIVERS if kind not in driver_names()]
 
 
 def plugin_faults() -> Iterator[str]:
-    """A line for each driver that is missing, or was added to the gateway and cannot be used."""
+    """Yield a message for each missing built-in driver and each unusable third-party driver."""
     yield from (f"driver {kind} is missing: {driver_fault(kind)}" for kind in missing_drivers())
     for kind in _folders():
-        if kind not in SHIPPED_DRIVERS and not has_only_documents(kind) and (why := driver_fault(kind)):
-            yield f"driver {kind} cannot be used: {why}"
+        if kind not in SHIPPED_DRIVERS and not has_only_documents(kind) and (reason := driver_fault(kind)):
+            yield f"driver {kind} cannot be used: {reason}"
     for kind, package in _packaged().items():
         if kind in _folders():
-            where = package_name(package)
-            yield f"driver {kind} of {where} is not used: the gateway has its own driver {kind}"
-        elif why := driver_fault(kind):
-            yield f"driver {kind} cannot be used: {why}"
+            origin = package_name(package)
+            yield f"driver {kind} of {origin} is not used: the gateway has its own driver {kind}"
+        elif reason := driver_fault(kind):
+            yield f"driver {kind} cannot be used: {reason}"
 
 
-def _checked(where: str, load: Callable[[], object]) -> DriverPlugin:
-    return loaded_plugin(where, load, DriverPlugin, CONTRACT)
+def _checked(origin: str, load: Callable[[], object]) -> DriverPlugin:
+    return loaded_plugin(origin, load, DriverPlugin, CONTRACT)
 
 
 def _where(kind: str) -> str:
@@ -192,10 +198,17 @@ def _where(kind: str) -> str:
 
 @cache
 def _folders() -> dict[str, Path]:
-    places = (Path(place) for place in drivers.__path__)
-    return {file.parent.name: file.parent for place in places for file in sorted(place.glob("*/plugin.py"))}
+    directories = (Path(directory) for directory in drivers.__path__)
+    return {
+        file.parent.name: file.parent
+        for directory in directories
+        for file in sorted(directory.glob("*/plugin.py"))
+    }
 
 
 @cache
 def _packaged() -> dict[str, EntryPoint]:
-    return {one.name: one for one in sorted(entry_points(group=GROUP), key=lambda one: one.name)}
+    return {
+        entry_point.name: entry_point
+        for entry_point in sorted(entry_points(group=GROUP), key=lambda entry_point: entry_point.name)
+    }

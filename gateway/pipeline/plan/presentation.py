@@ -1,4 +1,4 @@
-"""What may change of tags while their link runs on: texts, attributes, alarms, how they are calculated."""
+"""Tag settings that can change without restarting the link: labels, attributes, alarms and expressions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from gateway.core.point import Layout, Point, TemplatePoints
 
 
 def is_same_to_driver(before: Iterable[DeviceSpec], now: Iterable[DeviceSpec]) -> bool:
-    """Whether a driver would do the same for both."""
+    """Return whether two device lists differ only in settings that the driver ignores."""
     first, second = tuple(before), tuple(now)
     if first == second:
         return True
@@ -25,7 +25,7 @@ def _is_same_device(before: DeviceSpec, now: DeviceSpec) -> bool:
     if list(before.tags) != list(now.tags) or _bare_device(before) != _bare_device(now):
         return False
     pairs = zip(before.tags.values(), now.tags.values(), strict=True)
-    return all(one == other or _bare_tag(one) == _bare_tag(other) for one, other in pairs)
+    return all(tag == other or _bare_tag(tag) == _bare_tag(other) for tag, other in pairs)
 
 
 def _bare_device(device: DeviceSpec) -> DeviceSpec:
@@ -34,7 +34,7 @@ def _bare_device(device: DeviceSpec) -> DeviceSpec:
 
 
 def _bare_tag(tag: TagSpec) -> TagSpec:
-    """Without its texts and alarms, and only with whether something is calculated."""
+    """Return a tag without its labels and alarms, and with any expression replaced by a placeholder."""
     model = tag.model
     bare: dict[str, object] = {
         "description": "",
@@ -53,14 +53,14 @@ def _bare_tag(tag: TagSpec) -> TagSpec:
 
 
 def as_now(layout: Layout, site: Site) -> Layout:
-    """The layout as values of it are shown now: with the texts and attributes of today's configuration.
+    """Return a layout with the labels and attributes of the current configuration.
 
-    Values stay what they were when they were recorded, and so does their unit.
+    Recorded values and their units are unchanged.
     """
     device = site.devices.get(layout.device)
     if device is None:
         return layout
-    if isinstance(layout.points, TemplatePoints):  # made of today's, whatever a driver goes on with
+    if isinstance(layout.points, TemplatePoints):  # always built from the current configuration
         return layout
     specs = device.tags.of_template.specs if isinstance(device.tags, DeviceTags) else device.tags
     if device.attributes == layout.attributes and all(

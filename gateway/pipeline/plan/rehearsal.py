@@ -1,7 +1,8 @@
-"""A configuration played without a device, a broker or a disk: from readings to messages, and back to writes.
+"""Dry run of a configuration without a device, broker or disk: readings to messages, and commands to writes.
 
-Everything between is what runs: the drivers' decoders, expressions, the hub with its reports, the rules; and
-back the rules for commands, the gatekeeper's objections, expressions turned around, the drivers' writes.
+The production code is used throughout. Readings pass through the drivers' decoders, expressions, the hub and
+the publish rules. Commands pass through the command rules, the gatekeeper's checks, inverse expressions and
+the drivers' encoders.
 """
 
 from __future__ import annotations
@@ -38,13 +39,13 @@ from gateway.pipeline.plan.rules import RuleCompiler
 from gateway.pipeline.plan.subscriptions import LANES, columns_of, kept_rule, stream_name
 from gateway.pipeline.translate.command import ParsedCommand
 
-BEGIN_NS: Final = 1_767_225_600_000_000_000  # 2026-01-01T00:00:00Z, when the first values of a case are read
-SCAN_NS: Final = 1_000_000_000  # between two readings of a case
+BEGIN_NS: Final = 1_767_225_600_000_000_000  # 2026-01-01T00:00:00Z, the time of a test case's first scan
+SCAN_NS: Final = 1_000_000_000  # interval between the scans of a test case
 _UNREAD: Final = BAD | NOT_YET_READ
 
 
 class RehearsedMessage(msgspec.Struct, frozen=True):
-    """One message, and the rule that made it."""
+    """A message from a dry run and the rule that produced it."""
 
     rule: PublishRule
     topic: str
@@ -52,9 +53,9 @@ class RehearsedMessage(msgspec.Struct, frozen=True):
 
 
 class RehearsalResult(msgspec.Struct, frozen=True):
-    """What comes of values that are read: messages, and by device/tag what bridges write to other devices.
+    """The output of a dry run: messages, and bridge writes by device/tag.
 
-    `readings`: by tag, of the last scan, before anything is calculated from them.
+    `readings` holds the last scan's values by tag, before any calculation.
     """
 
     messages: list[RehearsedMessage]
@@ -63,7 +64,7 @@ class RehearsalResult(msgspec.Struct, frozen=True):
 
 
 class Write(msgspec.Struct, frozen=True):
-    """What a command comes to: the value that the driver is given, and the requests that it sends."""
+    """The result of a command: the value passed to the driver and the requests that the driver sends."""
 
     device: str
     tag: str
@@ -72,7 +73,7 @@ class Write(msgspec.Struct, frozen=True):
 
 
 class _Still:
-    """A clock that is set."""
+    """A fake clock that is advanced manually."""
 
     def __init__(self) -> None:
         self.now_ns = BEGIN_NS - SCAN_NS
@@ -88,17 +89,18 @@ class _Still:
 
 
 class _ReportCollector:
-    """The journal's place: what was reported since somebody looked."""
+    """A stand-in for the journal that collects the reported batches."""
 
     def __init__(self) -> None:
         self.batches: list[tuple[Batch, str]] = []
 
-    def append(self, batches: Sequence[tuple[Batch, str]], *, lane: Priority) -> Receipt:  # noqa: ARG002 - as a journal has it
+    # required by the journal interface
+    def append(self, batches: Sequence[tuple[Batch, str]], *, lane: Priority) -> Receipt:  # noqa: ARG002
         self.batches += batches
         return self
 
     def commit_soon(self) -> None:
-        """Nothing waits for a disk here."""
+        """Do nothing, because there is no disk."""
 
     def is_blocked(self) -> bool:
         return False
@@ -107,11 +109,11 @@ class _ReportCollector:
         return True
 
     def on_commit(self, callback: object) -> None:
-        """Nobody here waits for it."""
+        """Ignore the callback, because a dry run does not wait for commits."""
 
 
 class Rehearsal:
-    """One configuration on the stage. Each `played` and `written` begins anew."""
+    """A dry run of one configuration. Each call of `played` or `written` starts from a clean state."""
 
     def __init__(self, compiled: Compiled) -> None:
         self.compiled: Final = compiled
@@ -126,7 +128,7 @@ class Rehearsal:
         clock = _Still()
         self._gatekeeper: Final = Gatekeeper(
             clock=clock,
-            audit=Audit(RealFileSystem(), Path("audit")),  # never opened: nothing is accepted here
+            audit=Audit(RealFileSystem(), Path("audit")),  # never opened: a dry run accepts no commands
             opened=AuditContents(taken=[], refused=[], problems=[]),
             run_in_thread=_never,
             offline_reason=lambda _device: "",
@@ -142,14 +144,18 @@ class Rehearsal:
         self._dispatcher.set_rules(compiled.site, compiled.layouts, compiled.writables)
 
     def played(self, scans: Sequence[Scan]) -> RehearsalResult:
-        """What comes of the last of these scans; tags that no scan has are not read yet.
+        """Run the scans and return the output of the last one.
 
-        A value is reported where it changed, whatever the rule's `report` says of times. Raises ValueError,
-        for people.
+        Tags in no scan have the quality "not yet read".
+
+        Every change is reported, regardless of the intervals in a rule's `report`. Raises ValueError with a
+        user-facing message.
         """
-        site, clock, kept = self.compiled.site, _Still(), _ReportCollector()
+        site, clock, collector = self.compiled.site, _Still(), _ReportCollector()
         layouts = self.compiled.layouts
-        hub = Hub(clock=clock, journal=kept, epoch=1, image=Image(()), set_alarm=lambda _deadline_ns: None)
+        hub = Hub(
+            clock=clock, journal=collector, epoch=1, image=Image(()), set_alarm=lambda _deadline_ns: None
+        )
         hub.calculate(compile_expressions(site, layouts).blocks)
         streams = [
             Stream(name=name, policy=ReportPolicy(), lane=lane, columns=columns[lane])
@@ -165,8 +171,8 @@ class Rehearsal:
         bridges.set(self.compiled.bridges.bridges)
         replace = msgspec.structs.replace
         streams_of_bridges = [
-            (replace(one, policy=replace(one.policy, min_ns=0)), (bridges,))
-            for one in self.compiled.bridges.streams
+            (replace(bridge_stream, policy=replace(bridge_stream.policy, min_ns=0)), (bridges,))
+            for bridge_stream in self.compiled.bridges.streams
         ]
         hub.connect([*((stream, ()) for stream in streams), *streams_of_bridges], Image(layouts))
         hub.derive(self.compiled.virtual)
@@ -179,16 +185,18 @@ class Rehearsal:
                     columns[layout] = [(None, _UNREAD)] * len(layout)
                     hub.put(_batch(layout, columns[layout], clock.now_ns))
             clock.now_ns += SCAN_NS
-            kept.batches.clear()
+            collector.batches.clear()
             bridges.take_waiting()
-            for (device, tag), one in values.items():
+            for (device, tag), reading in values.items():
                 layout = self._layouts[device, tag]
-                columns[layout][layout.index[tag]] = one
-            for layout, found in columns.items():
-                hub.put(_batch(layout, found, clock.now_ns))
-        messages = [made for batch, name in kept.batches for made in self._made(self._rules[name], batch)]
+                columns[layout][layout.index[tag]] = reading
+            for layout, readings in columns.items():
+                hub.put(_batch(layout, readings, clock.now_ns))
+        messages = [
+            message for batch, name in collector.batches for message in self._made(self._rules[name], batch)
+        ]
         return RehearsalResult(
-            messages, bridges.take_waiting(), {tag: one for (_, tag), one in values.items()}
+            messages, bridges.take_waiting(), {tag: reading for (_, tag), reading in values.items()}
         )
 
     def _made(self, rule: PublishRule, batch: Batch) -> Iterable[RehearsedMessage]:
@@ -200,70 +208,77 @@ class Rehearsal:
                 yield RehearsedMessage(rule, topic.decode(), payload)
 
     def _read(self, scan: Scan) -> dict[tuple[str, str], tuple[Value, Quality]]:
-        """What the drivers give for it."""
-        found: dict[tuple[str, str], tuple[Value, Quality]] = {}
+        """Return the readings that the drivers produce for a scan, by (device, tag)."""
+        readings: dict[tuple[str, str], tuple[Value, Quality]] = {}
         site = self.compiled.site
-        for name, one in scan.items():
+        for name, scan_input in scan.items():
             device, _, tag = name.partition("/")
             spec = site.devices.get(device)
             if spec is None:
                 raise ValueError(f"found no device {device}, expected {choice(device, site.devices)}")
             if tag and (device, tag) not in self._layouts:
                 raise ValueError(f"found no tag {name}, expected {choice(tag, spec.tags)}")
-            if isinstance(one, Expected):
-                found[device, tag] = (one.value, parse(one.quality))
+            if isinstance(scan_input, Expected):
+                readings[device, tag] = (scan_input.value, parse(scan_input.quality))
                 continue
-            found |= {(device, own): reading for own, reading in self._decoded(device, one).items()}
-        return found
+            readings |= {
+                (device, tag_name): reading for tag_name, reading in self._decoded(device, scan_input).items()
+            }
+        return readings
 
-    def _decoded(self, device: str, given: Mapping[str | int, Given]) -> dict[str, tuple[Value, Quality]]:
+    def _decoded(self, device: str, raw_data: Mapping[str | int, Given]) -> dict[str, tuple[Value, Quality]]:
         spec = self.compiled.site.devices[device]
         module = driver_plugin(spec.driver).cases()
         if module is None:
             raise ValueError(
                 f"found bytes for {device}, expected {device}/TAG: VALUE, as for all {spec.driver}"
             )
-        found = module.read_case(self._alone(device), given)
-        if not found:
-            listed = ", ".join(map(str, given))
+        readings = module.read_case(self._alone(device), raw_data)
+        if not readings:
+            listed = ", ".join(map(str, raw_data))
             raise ValueError(f"found {listed} alone, expected all that a tag of {device} is made of")
-        return dict(found)
+        return dict(readings)
 
     def _alone(self, device: str) -> CompiledLink:
-        """The parts of a device's link as if it had no other one."""
+        """Compile a device's link as if it were the only device on it."""
         site, spec = self.compiled.site, self.compiled.site.devices[device]
         return client_of(spec.driver)(site.links[spec.link], [spec.as_read()], site.scans)
 
-    def objection(self, said: ParsedCommand) -> str:
-        """Why a command would be refused; empty where it would not."""
-        return self._gatekeeper.objection(said, issuer="rehearsal")
+    def objection(self, command: ParsedCommand) -> str:
+        """Return why a command would be rejected, or an empty string if it would be accepted."""
+        return self._gatekeeper.objection(command, issuer="rehearsal")
 
     def topics_of(self, point: str) -> list[str]:
-        """Where `device/tag` can be commanded."""
+        """Return the command topics that can write `device/tag`."""
         return self._dispatcher.topics_of(point)
 
     def written(self, uplink: str | None, topic: str, payload: bytes) -> Write:
-        """What a message on a command topic makes a driver do. Raises ValueError with why it is refused."""
-        names = [uplink] if uplink is not None else list(self.compiled.site.uplinks)
-        refused = "no `commands` rule takes this topic"
-        for name in names:
-            _rule, said = self._dispatcher.understood(name, topic, payload)
-            if isinstance(said, ParsedCommand):
-                return self._carried_out(said, issuer=f"uplink:{name}")
-            if said is not None and said.target != topic:  # it is a topic of ours
-                raise ValueError(said.reason)
-            refused = refused if said is None else said.reason
-        raise ValueError(refused)
+        """Return the write that a message on a command topic causes.
 
-    def _carried_out(self, said: ParsedCommand, *, issuer: str) -> Write:
-        if reason := self._gatekeeper.objection(said, issuer=issuer):
+        Raises ValueError with the reason if rejected.
+        """
+        names = [uplink] if uplink is not None else list(self.compiled.site.uplinks)
+        rejection = "no `commands` rule takes this topic"
+        for name in names:
+            _rule, command = self._dispatcher.understood(name, topic, payload)
+            if isinstance(command, ParsedCommand):
+                return self._carried_out(command, issuer=f"uplink:{name}")
+            if command is not None and command.target != topic:  # the topic matched a command rule
+                raise ValueError(command.reason)
+            rejection = rejection if command is None else command.reason
+        raise ValueError(rejection)
+
+    def _carried_out(self, command: ParsedCommand, *, issuer: str) -> Write:
+        if reason := self._gatekeeper.objection(command, issuer=issuer):
             raise ValueError(reason)
-        write = self.compiled.expressions.writes.get(f"{said.device}/{said.tag}")
-        value = said.value if write is None else write(said.value)
-        driver = self.compiled.site.devices[said.device].driver
+        write = self.compiled.expressions.writes.get(f"{command.device}/{command.tag}")
+        value = command.value if write is None else write(command.value)
+        driver = self.compiled.site.devices[command.device].driver
         module = driver_plugin(driver).cases()
-        sent = () if module is None else module.write_case(self._alone(said.device), said.tag, value, {})
-        return Write(said.device, said.tag, value, sent)
+        sent = (
+            () if module is None else module.write_case(self._alone(command.device), command.tag, value, {})
+        )
+        return Write(command.device, command.tag, value, sent)
 
 
 def _batch(layout: Layout, column: Sequence[tuple[Value, Quality]], now_ns: int) -> Batch:
@@ -282,4 +297,4 @@ async def _never(call: Callable[[], None]) -> None:
 
 
 def _nothing() -> None:
-    """Nothing is urgent here."""
+    """Do nothing; a placeholder for callbacks that a dry run does not need."""

@@ -1,4 +1,4 @@
-"""Publish rules in translate's words: what becomes of a value that is kept for an uplink."""
+"""Compiles publish rules into the routes that turn journaled values into uplink messages."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from gateway.pipeline.translate.translator import TranslationMap, Translator, co
 
 
 def rule_spec(model: Publish) -> RuleSpec:
-    """The rule in translate's words."""
+    """Convert a publish rule to the translator's `RuleSpec`."""
     form, written = Format(model.format), model.model_fields_set
     return RuleSpec(
         match=tuple(model.match),
@@ -39,31 +39,37 @@ def rule_spec(model: Publish) -> RuleSpec:
 
 
 def map_of(site: Site, rule: PublishRule) -> TranslationMap:
-    """What `compile_map` takes for a rule."""
+    """Return the input of `compile_map` for a publish rule."""
     return TranslationMap(gateway=site.name, site=site.site, publish=rule_spec(rule.model))
 
 
 def check_rules(site: Site, layouts: Iterable[Layout]) -> list[Problem]:
-    """What is wrong with a rule that shows when its payloads are put together."""
+    """Return the problems in publish rules that appear only when their payloads are compiled."""
     layouts = list(layouts)
     problems: dict[Problem, None] = {}
     for rule in site.publish:
         model = rule.model
-        if not model.topic:  # of an uplink that makes its own payloads
+        if not model.topic:  # the uplink builds its own payloads
             continue
         is_plain = model.format == "json" or (model.format == "raw" and not model.binary)
         if is_plain and not model.nest and not model.rename:
-            continue  # nothing but the topic, which is checked before
+            continue  # only the topic can be wrong, and it was validated earlier
         try:
             compile_map(map_of(site, rule), layouts)
         except RuleError as error:
-            found = (Problem((*rule.path, *one.path), one.found, one.expected) for one in error.problems)
-            problems |= dict.fromkeys(found)
+            located = (
+                Problem((*rule.path, *problem.path), problem.found, problem.expected)
+                for problem in error.problems
+            )
+            problems |= dict.fromkeys(located)
     return list(problems)
 
 
 class RuleCompiler:
-    """Plans of one configuration, made when a layout is first seen: also layouts only the journal knows."""
+    """Compiles and caches the routes of a configuration on first use of a layout.
+
+    This includes old layouts that exist only in the journal.
+    """
 
     def __init__(
         self,
@@ -71,7 +77,7 @@ class RuleCompiler:
         leaving: Mapping[str, tuple[PublishRule, ...]] | None = None,
         leaving_events: Mapping[str, EventRule] | None = None,
     ) -> None:
-        """`leaving`: by stream, for what rules have kept that are gone; the first that can be used counts."""
+        """`leaving` maps streams to removed rules that still have a backlog. The first usable rule applies."""
         self._site = site
         self._rules = {**(leaving or {}), **{stream_name(rule): (rule,) for rule in site.publish}}
         self._events = {**(leaving_events or {}), **{rule.stream: rule for rule in site.events}}
@@ -79,23 +85,24 @@ class RuleCompiler:
         self._routes: dict[tuple[str, Layout], tuple[Route, ...]] = {}
 
     def routes(self, stream: str, layout: Layout) -> tuple[Route, ...]:
-        """What becomes of a record of this stream; empty where no rule wants it any more."""
+        """Return the routes for a stream's records of one layout; empty if no rule matches any more."""
         key = (stream, layout)
-        found = self._routes.get(key)
-        if found is None:
-            found = self._compile(stream, layout)
-            self._routes[key] = found
-        return found
+        routes = self._routes.get(key)
+        if routes is None:
+            routes = self._compile(stream, layout)
+            self._routes[key] = routes
+        return routes
 
     def _compile(self, stream: str, layout: Layout) -> tuple[Route, ...]:
         if (events := self._events.get(stream)) is not None:
             return (self._event_route(events),)
         rules = self._rules.get(stream, ())
         tries = [(rule, as_now(layout, self._site)) for rule in rules]
-        tries += [(rules[-1], layout)] if rules else []  # a topic may name what is not there any more
-        for number, (rule, shown) in enumerate(tries, 1):
+        # fall back to the recorded layout: a topic may use a removed attribute
+        tries += [(rules[-1], layout)] if rules else []
+        for number, (rule, candidate) in enumerate(tries, 1):
             try:
-                return self._route(rule, shown)
+                return self._route(rule, candidate)
             except RuleError:
                 if number == len(tries):
                     raise

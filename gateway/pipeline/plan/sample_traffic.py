@@ -1,4 +1,4 @@
-"""What a configuration reports, and how often: batches with made-up values that walk in small steps."""
+"""Simulates a configuration's traffic with batches of synthetic values that follow a random walk."""
 
 from __future__ import annotations
 
@@ -15,29 +15,29 @@ from gateway.pipeline.flow.report import ReportOn
 from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.costs import LinkCost
 
-REPORTED_EVERY_NS: Final = 60_000_000_000  # each value of a device that reports by itself, as is assumed
-WALL_NS: Final = 1_767_225_600_000_000_000  # some time in 2026: of today's size
+REPORTED_EVERY_NS: Final = 60_000_000_000  # assumed interval for values that a device sends unsolicited
+WALL_NS: Final = 1_767_225_600_000_000_000  # a date in 2026, so that timestamps have a realistic size
 
 
 class Flow(msgspec.Struct, frozen=True):
-    """Records of one layout in one stream."""
+    """The rate and content of one layout's records in one stream."""
 
     stream: Stream
     layout: Layout
-    columns: tuple[int, ...]  # of each record
+    columns: tuple[int, ...]  # the columns in each record
     per_s: float
 
 
 class SampleValues:
-    """The same each time."""
+    """A deterministic generator of synthetic values."""
 
     def __init__(self) -> None:
-        self._chance = random.Random(1)  # noqa: S311 - for a plan
+        self._chance = random.Random(1)  # noqa: S311 - only used for estimates
         self._state: dict[str, float] = {}
         self._seq = 0
 
     def batch(self, flow: Flow) -> Batch:
-        """The next one of a flow."""
+        """Return the next batch of a flow."""
         self._seq += 1
         now_ns = WALL_NS + self._seq * 10_137_413
         points = flow.layout.points
@@ -58,7 +58,7 @@ class SampleValues:
             return f"{self._chance.randrange(10**8):08d}"
         if point.type is ValueType.BYTES:
             return self._chance.randbytes(8)
-        if point.type is ValueType.STRUCTURE:  # how large it is, only its device knows
+        if point.type is ValueType.STRUCTURE:  # only the device knows the real size
             return [self._chance.random() for _ in range(8)]
         is_int = point.type is ValueType.INT
         step = self._chance.randrange(-10, 11) * (1 if is_int else 0.1)
@@ -68,7 +68,7 @@ class SampleValues:
 
 
 def flows_of(stream: Stream, periods_ns: Mapping[Layout, float], share: float) -> Iterator[Flow]:
-    """What a stream records of each layout when `share` of the values differ from scan to scan."""
+    """Yield a stream's flows for each layout, assuming that the fraction `share` of values changes per scan."""
     policy = stream.policy
     for layout, columns in stream.columns.items():
         period_s = max(periods_ns[layout], policy.min_ns if policy.on is ReportOn.CHANGE else 0) / 1e9
@@ -82,7 +82,7 @@ def flows_of(stream: Stream, periods_ns: Mapping[Layout, float], share: float) -
 
 
 def periods_of(compiled: Compiled, costs: list[LinkCost]) -> dict[Layout, float]:
-    """From scan to scan in ns; what is read without a period takes what its requests take."""
+    """Return each layout's scan period in ns. For continuous scans it is the duration of their requests."""
     periods: dict[Layout, float] = {}
     scanned = {link.name: link for link in costs}
     for name, parts in compiled.links.items():
@@ -90,21 +90,21 @@ def periods_of(compiled: Compiled, costs: list[LinkCost]) -> dict[Layout, float]
         if link is None:
             periods.update(dict.fromkeys(parts.layouts, REPORTED_EVERY_NS))
             continue
-        classes = {one.name: one for one in link.classes}
+        classes = {cost.name: cost for cost in link.classes}
         for layout in parts.layouts:
             every_ns = compiled.site.scans[layout.scan].every_ns
             if not every_ns:
-                one = classes[layout.scan]
+                cost = classes[layout.scan]
                 every_ns = max(
-                    1, round(one.requests * link.answer_ns / link.in_flight) + one.wire_ns + one.gap_ns
+                    1, round(cost.requests * link.answer_ns / link.in_flight) + cost.wire_ns + cost.gap_ns
                 )
             periods[layout] = every_ns
     if compiled.windows is not None:
         for group in compiled.windows.groups:
             periods[group.layout] = group.told_every_ns or REPORTED_EVERY_NS
-    for layout in compiled.virtual.layouts:  # calculated as often as what they are made from is read
+    for layout in compiled.virtual.layouts:  # calculated as often as their inputs are read
         scan = compiled.site.scans.get(layout.scan)
-        of_class = [period_ns for one, period_ns in periods.items() if one.scan == layout.scan]
+        of_class = [period_ns for other, period_ns in periods.items() if other.scan == layout.scan]
         own_ns = scan.every_ns if scan is not None else 0
         periods[layout] = own_ns or min(of_class, default=REPORTED_EVERY_NS)
     periods |= {block.layout: periods[block.source] for block in compiled.tallies}

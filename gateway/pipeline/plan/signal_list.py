@@ -1,4 +1,4 @@
-"""The signal list of a configuration: for who configures the far end, and for the point-to-point test."""
+"""The signal list of a configuration, for configuring the remote system and for point-to-point testing."""
 
 from __future__ import annotations
 
@@ -20,29 +20,34 @@ HEADS = (
 
 
 class SignalList(msgspec.Struct, frozen=True):
-    """A row for each tag, in the order of the configuration; behind `HEADS` what each server says of it."""
+    """A table with a row per tag, in configuration order. Server-specific columns follow `HEADS`."""
 
     heads: tuple[str, ...]
     rows: tuple[tuple[Cell, ...], ...]
 
 
 def signal_list(site: Site, points: Mapping[str, Point] = MappingProxyType({})) -> SignalList:
-    """Every tag that a device has or that is calculated. One that a server shows twice has a row for each.
+    """Return the signal list of all device and calculated tags.
 
-    `points`: as drivers have them, by name, with units and texts of databases.
+    A tag that a server exposes twice gets two rows.
+
+    `points` are the drivers' points by name, with units and labels from device databases.
     """
-    shown: dict[str, dict[str, list[dict[str, str]]]] = {}  # tag → server → what it says, of each time
-    columns: dict[str, dict[str, None]] = {}  # server → its words, in their order
+    # tag → server → column values for each exposure
+    exposures: dict[str, dict[str, list[dict[str, str]]]] = {}
+    columns: dict[str, dict[str, None]] = {}  # server → its column names, in order
     for rule in site.expose:
         server = rule.model.server
-        for one in rule.points:
-            name = source_of(site, one.point).name
-            said = rule.model.signal(one.model) or {"address": one.model.place(name)}
-            before = shown.setdefault(name, {}).setdefault(server, [])
-            if said not in before:
-                before.append(said)
-            columns.setdefault(server, {}).update(dict.fromkeys(said))
-    heads = [f"{server} {word}" for server, words in columns.items() for word in words]
+        for exposed in rule.points:
+            name = source_of(site, exposed.point).name
+            cells = rule.model.signal(exposed.model) or {"address": exposed.model.place(name)}
+            before = exposures.setdefault(name, {}).setdefault(server, [])
+            if cells not in before:
+                before.append(cells)
+            columns.setdefault(server, {}).update(dict.fromkeys(cells))
+    heads = [
+        f"{server} {column_name}" for server, column_names in columns.items() for column_name in column_names
+    ]
     of_features = Planners(site).columns()
     heads += of_features
     rows: list[tuple[Cell, ...]] = []
@@ -53,20 +58,20 @@ def signal_list(site: Site, points: Mapping[str, Point] = MappingProxyType({})) 
         for tag in device.tags.values():
             address = tag.model.address()
             source = (device.driver, device.link, station, address) if address else ("calculated", "", "", "")
-            own = (*_of_tag(tag, points.get(tag.point.name, tag.point)), *source)
-            servers = shown.get(tag.point.name, {})
+            tag_cells = (*_of_tag(tag, points.get(tag.point.name, tag.point)), *source)
+            servers = exposures.get(tag.point.name, {})
             times = max(map(len, servers.values()), default=1)
             last = [texts.get(tag.point.name, "") for texts in of_features.values()]
-            rows.extend((*own, *_of_servers(servers, columns, time), *last) for time in range(times))
+            rows.extend((*tag_cells, *_of_servers(servers, columns, time), *last) for time in range(times))
     return SignalList((*HEADS, *heads), tuple(rows))
 
 
 def source_of(site: Site, point: Point) -> Point:
-    """The tag that a server's point is made of."""
+    """Return the source tag from which a server's point is derived."""
     while point.device.startswith(INNER):
         model = site.devices[point.device].tags[point.tag].model
         assert isinstance(model, CalculatedTag | TallyTag)
-        device, _, tag = model.source.partition("/")  # the tag of a calculated one has slashes of its own
+        device, _, tag = model.source.partition("/")  # a calculated tag's name can contain slashes
         point = site.devices[device].tags[tag].point
     return point
 
@@ -85,7 +90,7 @@ def _of_tag(tag: TagSpec, point: Point) -> Iterator[Cell]:
 def _of_servers(
     servers: dict[str, list[dict[str, str]]], columns: dict[str, dict[str, None]], time: int
 ) -> Iterator[Cell]:
-    for server, words in columns.items():
+    for server, column_names in columns.items():
         times = servers.get(server, [])
-        said = times[time] if time < len(times) else {}
-        yield from (said.get(word, "") for word in words)
+        cells = times[time] if time < len(times) else {}
+        yield from (cells.get(column_name, "") for column_name in column_names)

@@ -1,4 +1,4 @@
-"""Tables for spreadsheets: CSV and Excel workbooks in which every text stays a text."""
+"""Writes CSV files and Excel workbooks in which text is never interpreted as a formula."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ import msgspec
 
 Cell: TypeAlias = str | int | float | None
 _FORMULA_SIGNS: Final = ("=", "+", "-", "@", "\t", "\r", "\n")
-WIDTH_MAX: Final = 60  # characters of a column
+WIDTH_MAX: Final = 60  # maximum column width in characters
 
 
 def text_cell(text: str) -> str:
-    """A text of CSV that no spreadsheet runs: behind an apostrophe where it would be taken for a formula."""
+    """Prefix CSV text with an apostrophe if a spreadsheet would interpret it as a formula."""
     return f"'{text}" if text.startswith(_FORMULA_SIGNS) else text
 
 
 def csv_table(heads: Sequence[str], rows: Iterable[Sequence[Cell]]) -> bytes:
-    """In UTF-8."""
+    """Return a table as UTF-8 encoded CSV."""
     lines = _Lines()
     writer = csv.writer(lines, lineterminator="\n")
     for row in (heads, *rows):
@@ -29,8 +29,8 @@ def csv_table(heads: Sequence[str], rows: Iterable[Sequence[Cell]]) -> bytes:
 
 
 def workbook(title: str, heads: Sequence[str], rows: Sequence[Sequence[Cell]]) -> bytes:
-    """One sheet whose head stays in sight and filters its columns."""
-    from xlsxwriter import Workbook  # only who writes one pays for it
+    """Return an Excel workbook of one sheet with a frozen header row and column filters."""
+    from xlsxwriter import Workbook  # lazy import: only needed for workbooks
 
     file = BytesIO()
     book = Workbook(file, {"in_memory": True, "strings_to_formulas": False, "strings_to_urls": False})
@@ -53,7 +53,7 @@ def workbook(title: str, heads: Sequence[str], rows: Sequence[Sequence[Cell]]) -
 
 
 class _Lines:
-    """What `csv` writes to."""
+    """A file-like object that collects the output of `csv.writer`."""
 
     def __init__(self) -> None:
         self.written: list[str] = []
@@ -64,7 +64,7 @@ class _Lines:
 
 
 def csv_cell(value: object) -> object:
-    """A value for a CSV file: lists, mappings and booleans as in JSON, and text as `text_cell` gives it."""
+    """Convert a value for CSV: lists, mappings and booleans as JSON, and text escaped by `text_cell`."""
     if isinstance(value, list | dict):
         value = msgspec.json.encode(value).decode()
     if isinstance(value, bool):

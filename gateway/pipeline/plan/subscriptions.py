@@ -1,4 +1,4 @@
-"""Values that somebody must not miss: which, who takes them, and what may wait for him on disk."""
+"""Durable subscriptions: which values are journaled for which consumer, and the limits of each backlog."""
 
 from __future__ import annotations
 
@@ -20,28 +20,28 @@ from gateway.pipeline.journal.cursor import OverflowPolicy
 from gateway.pipeline.translate.match import Match, select
 
 LANES: Final = (Priority.ALARM, Priority.NORMAL)  # the most urgent first
-SERVER: Final = "server "  # in front of the names of a server's groups of clients
-SEGMENTS_TO_THIN: Final = 16  # in a buffer with `full: thin`: sealed ones can be made thinner
+SERVER: Final = "server "  # name prefix for a server's client groups
+SEGMENTS_TO_THIN: Final = 16  # segments per buffer with `full: thin`; only sealed ones can be thinned
 
 
 class Subscription(msgspec.Struct, frozen=True, kw_only=True):
-    """One stream of the journal in each lane, and its one taker: an uplink, or a group of a server's clients.
+    """A journal stream in each lane with its single consumer: an uplink or a server's client group.
 
-    `name`: in the journal; what waits there keeps its place as long as this stays the same.
-    `taker`: an uplink's name, or `taker_name` of a group.
+    `name` is the stream name; the backlog is preserved as long as it does not change. `taker` is the uplink's
+    name, or the group's `taker_name`.
     """
 
     name: str
     taker: str
     report: Report
     buffer: Buffer
-    columns: Callable[[Layout], Sequence[int]]  # what of a layout is in it
-    rule: PublishRule | None = None  # where it is one
-    events: EventRule | None = None  # where it is one
+    columns: Callable[[Layout], Sequence[int]]  # returns the subscribed columns of a layout
+    rule: PublishRule | None = None  # set for a publish rule
+    events: EventRule | None = None  # set for a feature's event rule
 
 
 def kept_of(site: Site) -> Iterator[Subscription]:
-    """Everything of a configuration that is kept until somebody has it."""
+    """Yield all durable subscriptions of a site."""
     for rule in site.publish:
         yield kept_rule(rule)
     yield from map(_kept_of_feature, site.events)
@@ -50,24 +50,27 @@ def kept_of(site: Site) -> Iterator[Subscription]:
 
 
 def stream_name(rule: PublishRule) -> str:
-    """What a rule is called in the journal: it stays the same as long as what it says of these does."""
+    """Return a rule's stream name in the journal, derived from its uplink, topic, `match` and `where`."""
     model = rule.model
-    where = "".join(f" {name}={','.join(patterns)}" for name, patterns in sorted(model.where.items()))
-    return f"{rule.uplink} {model.topic} {','.join(model.match)}{where}"
+    filters = "".join(f" {name}={','.join(patterns)}" for name, patterns in sorted(model.where.items()))
+    return f"{rule.uplink} {model.topic} {','.join(model.match)}{filters}"
 
 
 def taker_name(link: str, group: str) -> str:
-    """What a group of a server's clients is called, in the journal too; no uplink's name has a space."""
+    """Return the consumer name of a server's client group.
+
+    It cannot clash with uplink names, which have no spaces.
+    """
     return f"{SERVER}{link} {group}"
 
 
 def kept_rule(rule: PublishRule) -> Subscription:
-    """Of a publish rule."""
+    """Return the subscription of a publish rule."""
     match = Match(rule.model.match, tuple(rule.model.where.items()))
 
     def columns(layout: Layout) -> Sequence[int]:
-        found = select(layout, match)
-        return range(len(layout)) if found is None else found
+        selected = select(layout, match)
+        return range(len(layout)) if selected is None else selected
 
     return Subscription(
         name=stream_name(rule),
@@ -91,22 +94,31 @@ def _kept_of_feature(rule: EventRule) -> Subscription:
 
 
 def _kept_events(site: Site, link: LinkSpec) -> Iterator[Subscription]:
-    """Of a server whose clients must miss no event: one for each of their groups."""
+    """Yield a subscription for each client group of a server that buffers events."""
     model = link.model
     if not isinstance(model, EventServerLink):
         return
     rules = site.exposed_on(link.name)
-    exposed = [(rule.model, one) for rule in rules for one in rule.points if one.model.has_events]
-    noted = tuple(noted_of(rules))
+    exposed = [
+        (rule.model, exposed_point)
+        for rule in rules
+        for exposed_point in rule.points
+        if exposed_point.model.has_events
+    ]
+    server_notes = tuple(noted_of(rules))
     for group in model.takers():
         name = taker_name(link.name, group)
         names = frozenset(
             [
-                *(one.point.name for exposure, one in exposed if model.tells(group, exposure, one.model)),
                 *(
-                    one.point.name
-                    for one in noted
-                    if model.tells(group, one.exposure, one.exposed.model, one.note)
+                    exposed_point.point.name
+                    for exposure, exposed_point in exposed
+                    if model.tells(group, exposure, exposed_point.model)
+                ),
+                *(
+                    server_note.point.name
+                    for server_note in server_notes
+                    if model.tells(group, server_note.exposure, server_note.exposed.model, server_note.note)
                 ),
             ]
         )
@@ -119,44 +131,47 @@ def _columns_named(names: frozenset[str], layout: Layout) -> Sequence[int]:
 
 
 def columns_of(
-    kept: Subscription, layouts: Iterable[Layout]
+    subscription: Subscription, layouts: Iterable[Layout]
 ) -> dict[Priority, dict[Layout, tuple[int, ...]]]:
-    """For each lane: the columns of each layout that are kept there."""
-    found: dict[Priority, dict[Layout, tuple[int, ...]]] = {lane: {} for lane in LANES}
+    """Return a subscription's columns by lane and layout."""
+    by_priority: dict[Priority, dict[Layout, tuple[int, ...]]] = {lane: {} for lane in LANES}
     for layout in layouts:
-        for lane, own in by_lane(layout, kept.columns(layout)):
-            found[lane][layout] = own
-    return found
+        for lane, lane_columns in by_lane(layout, subscription.columns(layout)):
+            by_priority[lane][layout] = lane_columns
+    return by_priority
 
 
 def by_lane(layout: Layout, columns: Sequence[int]) -> Iterator[tuple[Priority, tuple[int, ...]]]:
-    """Columns of a layout by the lane of their points; none for a lane without any."""
+    """Group a layout's columns by the lane of their points, omitting empty lanes."""
     lanes = {point.priority for point in layout.points}
-    if len(lanes) == 1 and columns:  # most have one
+    if len(lanes) == 1 and columns:  # fast path: most layouts use one lane
         yield from ((lane, tuple(columns)) for lane in lanes)
         return
     for lane in LANES:
-        if own := tuple([column for column in columns if layout.points[column].priority is lane]):
-            yield lane, own
+        if lane_columns := tuple([column for column in columns if layout.points[column].priority is lane]):
+            yield lane, lane_columns
 
 
-# What a buffer means for the journal
+# Journal limits derived from buffer settings
 
 
 def buffer_bytes(site: Site, buffer: Buffer, lane: Priority) -> int:
-    """How much of a lane may wait: the buffer's own bound, within the lane's share of the journal's."""
-    own = buffer.alarms.max_bytes if lane is Priority.ALARM else None
-    return min(buffer.max_bytes if own is None else own, lane_bytes(site, lane))
+    """Return a buffer's size limit in a lane, capped at the lane's share of the journal."""
+    alarm_limit = buffer.alarms.max_bytes if lane is Priority.ALARM else None
+    return min(buffer.max_bytes if alarm_limit is None else alarm_limit, lane_bytes(site, lane))
 
 
 def keep_ns(buffer: Buffer, lane: Priority) -> int:
-    """How long something may wait in a lane."""
-    own = buffer.alarms.keep_ns if lane is Priority.ALARM else None
-    return buffer.keep_ns if own is None else own
+    """Return a buffer's maximum record age in a lane."""
+    alarm_limit = buffer.alarms.keep_ns if lane is Priority.ALARM else None
+    return buffer.keep_ns if alarm_limit is None else alarm_limit
 
 
 def lane_bytes(site: Site, lane: Priority) -> int:
-    """A lane's part of the journal's bound; where some buffers spill, they share with those that do not."""
+    """Return a lane's share of the journal's size limit.
+
+    If any buffer spills, the normal and spilled lanes each get half of the non-alarm share.
+    """
     alarm = int(site.journal.max_bytes * site.journal.alarm_share / 100)
     if lane is Priority.ALARM:
         return alarm
@@ -165,33 +180,33 @@ def lane_bytes(site: Site, lane: Priority) -> int:
 
 
 def buffers_of(site: Site) -> Iterator[Buffer]:
-    """Of everything that is kept."""
+    """Yield the buffer settings of all publish rules and event servers."""
     yield from (rule.model.buffer for rule in site.publish)
     yield from (link.model.buffer for link in site.links.values() if isinstance(link.model, EventServerLink))
 
 
 def is_spilling(buffer: Buffer) -> bool:
-    """Whether normal values are written only where they must be."""
+    """Return whether normal-priority values are written to disk only when necessary."""
     return buffer.durability == "spill"
 
 
 def full_of(buffer: Buffer, lane: Priority) -> OverflowPolicy:
-    """What gives way in a lane when the buffer is full: alarms are never thinned."""
+    """Return a buffer's overflow policy in a lane. Alarms are never thinned."""
     full = OverflowPolicy(buffer.full)
     return OverflowPolicy.DROP_OLDEST if full is OverflowPolicy.THIN and lane is Priority.ALARM else full
 
 
 def segment_bytes(site: Site, buffer: Buffer, lane: Priority) -> int:
-    """Largest segments that keep the buffer's bound in a lane well."""
+    """Return the largest segment size at which the buffer's limit can still be enforced well in a lane."""
     bound = buffer_bytes(site, buffer, lane)
     return bound // SEGMENTS_TO_THIN if full_of(buffer, lane) is OverflowPolicy.THIN else 4 * bound
 
 
 def replay_of(buffer: Buffer) -> Replay:
-    """`replay` in flow's words."""
+    """Convert a buffer's `replay` settings to a `Replay`."""
     return Replay(live_first=buffer.replay.live_first, share=buffer.replay.share / 100)
 
 
 def policy_of(report: Report) -> ReportPolicy:
-    """`report` in flow's words."""
+    """Convert `report` settings to a `ReportPolicy`."""
     return ReportPolicy(on=ReportOn(report.on), min_ns=report.min_ns, heartbeat_ns=report.heartbeat_ns)

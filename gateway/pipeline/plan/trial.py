@@ -1,4 +1,4 @@
-"""What a configuration would come to that is not on disk yet: its faults, and what a reload would restart."""
+"""Dry run of an unsaved configuration: its errors, and what a reload would restart."""
 
 from __future__ import annotations
 
@@ -17,31 +17,34 @@ from gateway.pipeline.plan.kinds import kinds
 
 
 class Effect(msgspec.Struct, frozen=True, kw_only=True):
-    """What a reload would do, by name."""
+    """The changes that a reload would make, by component name."""
 
     restarts: tuple[str, ...] = ()  # links, servers and uplinks that would be closed and opened again
     begins: tuple[str, ...] = ()
     ends: tuple[str, ...] = ()
-    at_next_start: tuple[str, ...] = ()  # sections that hold from the next start on
+    at_next_start: tuple[str, ...] = ()  # sections that take effect only after a gateway restart
     tags_new: int = 0
     tags_gone: int = 0
 
 
 class TrialResult(msgspec.Struct, frozen=True, kw_only=True):
-    """Errors and warnings are lines as `gateway check` prints them. Without an error there is an effect."""
+    """The result of a configuration dry run. Errors and warnings are formatted as by `gateway check`.
+
+    `effect` is set only if there are no errors.
+    """
 
     errors: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     version: str = ""
     effect: Effect | None = None
 
-    def below(self, home: Path) -> TrialResult:
-        """The same, with files by their names below `home`."""
-        start = f"{home}/"
+    def below(self, base_dir: Path) -> TrialResult:
+        """Return a copy with file paths in the messages made relative to `base_dir`."""
+        start = f"{base_dir}/"
         errors, warnings = (
             tuple(
                 [
-                    line.replace(start, "") if home.is_absolute() else line.removeprefix(start)
+                    line.replace(start, "") if base_dir.is_absolute() else line.removeprefix(start)
                     for line in lines
                 ]
             )
@@ -51,20 +54,20 @@ class TrialResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RunningSite(msgspec.Struct, frozen=True, kw_only=True):
-    """What runs now."""
+    """The running configuration and its links."""
 
     compiled: Compiled
     site: Site
     links: Mapping[str, Link]
-    layouts: tuple[Layout, ...]  # that no driver has
+    layouts: tuple[Layout, ...]  # layouts that belong to no driver
 
 
 def try_out(
     path: Path, instead: Mapping[Path, bytes | None], *, state: Path, running: RunningSite | None = None
 ) -> TrialResult:
-    """The configuration in `path` with other files; nothing is written, opened or taken over.
+    """Validate the configuration at `path` with some files replaced. Nothing is written, opened or applied.
 
-    `instead`: as for `Sources`. `running`: to say what would restart.
+    For `instead`, see `Sources`. Pass `running` to find out what would restart.
     """
     before = None if running is None else running.site
     report = check(path, kinds(state=state, instead=instead), before=before)
@@ -74,8 +77,8 @@ def try_out(
     layouts = () if running is None else running.layouts
     try:
         compiled = compile_site(report.site, known=links, layouts_known=layouts)
-    except ConfigErrors as found:
-        return TrialResult(errors=found.errors, warnings=report.warnings)
+    except ConfigErrors as error:
+        return TrialResult(errors=error.errors, warnings=report.warnings)
     effect = None if running is None else _effect(running, compiled)
     warnings = (*report.warnings, *report.site.located(dead_ends(compiled)))
     return TrialResult(warnings=warnings, version=report.site.version, effect=effect)
@@ -98,8 +101,8 @@ def start_settings(site: Site) -> dict[str, object]:
 
 def changed_at_start(running: Mapping[str, object], site: Site) -> tuple[str, ...]:
     """Return the sections for which `site` needs a restart. `running` is from `start_settings`."""
-    wanted = start_settings(site)
-    return tuple(name for name in {**wanted, **running} if wanted.get(name) != running.get(name))
+    requested = start_settings(site)
+    return tuple(name for name in {**requested, **running} if requested.get(name) != running.get(name))
 
 
 def _effect(running: RunningSite, new: Compiled) -> Effect:
@@ -107,12 +110,12 @@ def _effect(running: RunningSite, new: Compiled) -> Effect:
     old_parts: dict[str, Any] = {f"link {name}": link.parts for name, link in running.links.items()}
     new_parts: dict[str, Any] = {f"link {name}": parts for name, parts in new.links.items()}
     is_same = {name: new_parts.get(name) is parts for name, parts in old_parts.items()}
-    for word, old, now in (("server", before.servers, new.servers), ("uplink", before.uplinks, new.uplinks)):
-        made = {f"{word} {name}": one.made_from for name, one in now.items()}
-        new_parts |= made
-        for name, one in old.items():
-            old_parts[f"{word} {name}"] = one
-            is_same[f"{word} {name}"] = made.get(f"{word} {name}") == one.made_from
+    for kind, old, now in (("server", before.servers, new.servers), ("uplink", before.uplinks, new.uplinks)):
+        new_inputs = {f"{kind} {name}": component.made_from for name, component in now.items()}
+        new_parts |= new_inputs
+        for name, component in old.items():
+            old_parts[f"{kind} {name}"] = component
+            is_same[f"{kind} {name}"] = new_inputs.get(f"{kind} {name}") == component.made_from
     old_tags, new_tags = _tags(before), _tags(new)
     return Effect(
         restarts=tuple([name for name, same in is_same.items() if not same and name in new_parts]),

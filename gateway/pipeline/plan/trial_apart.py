@@ -1,6 +1,6 @@
-"""The same trial in a process of its own: thousands of tags would hold up a gateway that runs.
+"""Runs a configuration dry run in a subprocess, so that thousands of tags do not block the running gateway.
 
-What restarts is worked out against the configuration on disk, as the process knows no other.
+Restarts are computed against the configuration on disk, because the subprocess cannot see the running one.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from gateway.pipeline.plan.compiled import Link, compile_site, fingerprint
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.trial import RunningSite, TrialResult, try_out
 
-TAGS_MIN: Final = 2_000  # of a site that is worth a process: it takes a second to start
+TAGS_MIN: Final = 2_000  # minimum site size for a subprocess, which takes a second to start
 NICE: Final = 10
 
 
@@ -30,10 +30,10 @@ class _Asked(msgspec.Struct, frozen=True):
 
 
 async def try_out_apart(path: Path, instead: Mapping[Path, bytes | None], *, state: Path) -> TrialResult:
-    """As `try_out`."""
-    asked = _Asked(str(path), str(state), {str(one): data for one, data in instead.items()})
+    """Run `try_out` in a subprocess."""
+    request = _Asked(str(path), str(state), {str(file): data for file, data in instead.items()})
     command = python_command("-m", "gateway.pipeline.plan.trial_apart")
-    child = await run_child(command, msgspec.msgpack.encode(asked), start_new_session=True)
+    child = await run_child(command, msgspec.msgpack.encode(request), start_new_session=True)
     if child.returncode:
         lines = child.stderr.decode(errors="replace").strip().splitlines() or [
             f"exit code {child.returncode}"
@@ -43,7 +43,7 @@ async def try_out_apart(path: Path, instead: Mapping[Path, bytes | None], *, sta
 
 
 def _running(path: Path, state: Path) -> RunningSite | None:
-    """The configuration on disk, as if it ran; None where it has faults."""
+    """Compile the configuration on disk as if it were running. Return None if it has errors."""
     site = check(path, kinds(state=state)).site
     if site is None:
         return None
@@ -52,7 +52,8 @@ def _running(path: Path, state: Path) -> RunningSite | None:
     except ConfigErrors:
         return None
     links = {
-        name: Link(site.links[name], fingerprint(site, name), parts, None)  # type: ignore[arg-type]  # none is made
+        # no driver is created
+        name: Link(site.links[name], fingerprint(site, name), parts, None)  # type: ignore[arg-type]
         for name, parts in compiled.links.items()
     }
     return RunningSite(compiled=compiled, site=site, links=links, layouts=compiled.own_layouts)
@@ -60,9 +61,9 @@ def _running(path: Path, state: Path) -> RunningSite | None:
 
 def _main() -> None:
     os.nice(NICE)
-    asked = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=_Asked)
-    path, state = Path(asked.path), Path(asked.state)
-    instead = {Path(name): data for name, data in asked.instead.items()}
+    request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=_Asked)
+    path, state = Path(request.path), Path(request.state)
+    instead = {Path(name): data for name, data in request.instead.items()}
     tried = try_out(path, instead, state=state, running=_running(path, state))
     sys.stdout.buffer.write(msgspec.msgpack.encode(tried))
 

@@ -1,4 +1,4 @@
-"""Finds uplinks: folders in `gateway/uplink`, and installed packages. Each is loaded when it is needed."""
+"""Discovers uplinks in `gateway/uplink` and in installed packages, and loads them on demand."""
 
 from __future__ import annotations
 
@@ -18,24 +18,27 @@ from gateway.pipeline.flow.uplink import CONTRACT, CompiledUplink, Uplink, Uplin
 T = TypeVar("T")
 
 GROUP: Final = "edge_gateway.uplinks"
-"""The group of entry points where a package names its uplink: `kafka = "kafka_uplink.plugin:PLUGIN"`."""
+"""The entry point group in which a package registers its uplink: `kafka = "kafka_uplink.plugin:PLUGIN"`."""
 FOLDER: Final = Path(__file__).parents[2] / "uplink"
 
 
 @cache
 def uplink_kinds() -> tuple[str, ...]:
-    """Every kind there is a folder or a package for, those of the gateway first. Loads none."""
+    """Return all installed uplink kinds, built-in ones first, without loading them."""
     return tuple(dict.fromkeys([*_folders(), *_packaged()]))
 
 
 def is_shipped(kind: str) -> bool:
-    """Whether it came with the gateway."""
+    """Return whether an uplink kind is built in."""
     return kind in _folders()
 
 
 @cache
 def uplink_fault(kind: str) -> str:
-    """Why there can be no uplink of this kind; empty where there can. Loads what one needs."""
+    """Return why an uplink kind is unusable, or an empty string if it is usable.
+
+    Loads its model and compiler.
+    """
     try:
         model_of(kind)
         _compiler_of(kind)
@@ -46,41 +49,44 @@ def uplink_fault(kind: str) -> str:
 
 @cache
 def model_of(kind: str) -> type[UplinkModel]:
-    """What users write. Raises `PluginFault`."""
-    found = loaded(_where(kind), _plugin(kind).model)
-    if found is None:
+    """Return the configuration model of an uplink kind. Raises `PluginFault`."""
+    model = loaded(_where(kind), _plugin(kind).model)
+    if model is None:
         raise PluginFault(f"{_where(kind)} has no model()")
-    return found
+    return model
 
 
 def compile_uplink(site: Site, spec: UplinkSpec) -> CompiledUplink:
-    """As the plugin of its kind does it; where that fails, the problem says so."""
+    """Compile an uplink with its plug-in.
+
+    A third-party plug-in's failure is returned as a configuration problem.
+    """
     compiler = _compiler_of(spec.kind)
     if spec.kind in _folders():
         return compiler(site, spec)
     try:
-        found: object = compiler(site, spec)
-        if isinstance(found, CompiledUplink):
-            return found
-        fault = f"gives {type(found).__name__}, which lacks a part of CompiledUplink"
-    except Exception as error:  # noqa: BLE001 - a package of somebody else's; the fault is told with its place
-        fault = f"fails: {type(error).__name__}: {error}"
-    found_fault = f"kind '{spec.kind}': {_where(spec.kind)} {fault}"
+        compiled: object = compiler(site, spec)
+        if isinstance(compiled, CompiledUplink):
+            return compiled
+        failure = f"gives {type(compiled).__name__}, which lacks a part of CompiledUplink"
+    except Exception as error:  # noqa: BLE001 - third-party code; the error is reported with its location
+        failure = f"fails: {type(error).__name__}: {error}"
+    found_fault = f"kind '{spec.kind}': {_where(spec.kind)} {failure}"
     return _Failed(Problem((*spec.path, "kind"), found_fault, "one that can plan this uplink"))
 
 
 def uplink_faults() -> Iterator[str]:
-    """A line for each uplink of a package that cannot be used."""
+    """Yield a message for each third-party uplink that cannot be used."""
     for kind, package in _packaged().items():
         if kind in _folders():
-            where = package_name(package)
-            yield f"uplink {kind} of {where} is not used: the gateway has its own uplink {kind}"
-        elif why := uplink_fault(kind):
-            yield f"uplink {kind} cannot be used: {why}"
+            origin = package_name(package)
+            yield f"uplink {kind} of {origin} is not used: the gateway has its own uplink {kind}"
+        elif reason := uplink_fault(kind):
+            yield f"uplink {kind} cannot be used: {reason}"
 
 
 class UplinkModels(Mapping[str, type[UplinkModel]]):
-    """The models of every kind that can be used."""
+    """The configuration models of all usable uplink kinds."""
 
     def __getitem__(self, kind: str) -> type[UplinkModel]:
         if kind not in self:
@@ -98,7 +104,7 @@ class UplinkModels(Mapping[str, type[UplinkModel]]):
 
 
 class UnusableUplinks(Mapping[str, str]):
-    """Why an uplink that there should be cannot be used."""
+    """Maps each installed but unusable uplink kind to the reason."""
 
     def __getitem__(self, kind: str) -> str:
         if kind not in self:
@@ -116,7 +122,7 @@ class UnusableUplinks(Mapping[str, str]):
 
 
 class _Failed:
-    """Stands for an uplink that could not be compiled: its problem stops the configuration."""
+    """A placeholder for an uplink that failed to compile. Its problem rejects the configuration."""
 
     def __init__(self, problem: Problem) -> None:
         self.made_from: Final = ()
@@ -127,10 +133,10 @@ class _Failed:
 
 
 def _compiler_of(kind: str) -> Callable[[Site, UplinkSpec], CompiledUplink]:
-    found = loaded(_where(kind), _plugin(kind).uplink)
-    if found is None:
+    compiler = loaded(_where(kind), _plugin(kind).uplink)
+    if compiler is None:
         raise PluginFault(f"{_where(kind)} has no uplink()")
-    return found
+    return compiler
 
 
 @cache
@@ -159,4 +165,7 @@ def _folders() -> tuple[str, ...]:
 
 @cache
 def _packaged() -> dict[str, EntryPoint]:
-    return {one.name: one for one in sorted(entry_points(group=GROUP), key=lambda one: one.name)}
+    return {
+        entry_point.name: entry_point
+        for entry_point in sorted(entry_points(group=GROUP), key=lambda entry_point: entry_point.name)
+    }

@@ -1,4 +1,4 @@
-"""The calculated tags of a configuration, compiled: in which order, and what makes each be calculated."""
+"""Compiles calculated tags: their evaluation order and what triggers each calculation."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ from gateway.pipeline.flow.virtual_plan import Source, VirtualPlan, VirtualPoint
 from gateway.pipeline.translate.expression import DETECTORS, KIND_OF, ExpressionError, Kind
 from gateway.pipeline.translate.expression_tags import Calculation, compile_over_tags
 
-if TYPE_CHECKING:  # a site without detectors does not load them
+if TYPE_CHECKING:  # not imported at run time unless the site has detectors
     from gateway.pipeline.flow.detection import Setting
 
 LEARN_NS: Final = 7 * 86_400 * NS_PER_S
-CYCLE_SHOWN_MAX: Final = 12  # tags of a cycle that are named
+CYCLE_SHOWN_MAX: Final = 12  # maximum number of tags listed for a cycle
 
 
 class _Made(msgspec.Struct):
-    """One tag on its way to a point."""
+    """A calculated tag with its compiled expression, before it becomes a `VirtualPoint`."""
 
     device: str
     spec: TagSpec
@@ -42,37 +42,42 @@ class _Made(msgspec.Struct):
 def compile_virtual(
     site: Site, read: Sequence[Layout], *, known: Iterable[Layout] = ()
 ) -> tuple[VirtualPlan, list[Problem]]:
-    """The plan, and each fault with its place. `read` are the layouts of the devices.
+    """Return the plan for calculated tags and the problems found.
 
-    Of the layouts `known` from before, those that say the same go on being used.
+    `read` are the devices' layouts. Unchanged layouts from `known` are reused.
     """
     problems: list[Problem] = []
-    made = _compiled(site, problems)
-    if not made:
+    compiled_tags = _compiled(site, problems)
+    if not compiled_tags:
         return VirtualPlan(), problems
-    order = _ordered(made, problems)
+    order = _ordered(compiled_tags, problems)
     if problems:
         return VirtualPlan(), problems
     index = LayoutIndex(read)
-    layout_of = {i.tag: place[0] for one in made.values() for i in one.calculation.inputs
-                 if (place := index.named(i.tag)) is not None}  # fmt: skip
+    layout_of = {i.tag: location[0] for compiled_tag in compiled_tags.values() for i in compiled_tag.calculation.inputs
+                 if (location := index.named(i.tag)) is not None}  # fmt: skip
     sources: dict[str, frozenset[Source]] = {}
     points: list[VirtualPoint] = []
     for name in order:
-        one = made[name]
-        model = one.spec.model
+        compiled_tag = compiled_tags[name]
+        model = compiled_tag.spec.model
         assert isinstance(model, VirtualTag)
         if model.scan:
             sources[name] = frozenset([model.scan])
         else:
-            below = [sources[i.tag] if i.tag in made else {layout_of[i.tag]} for i in one.calculation.inputs]
+            below = [
+                sources[i.tag] if i.tag in compiled_tags else {layout_of[i.tag]}
+                for i in compiled_tag.calculation.inputs
+            ]
             sources[name] = frozenset().union(*below)
-        points.append(_point(one, model, sources[name], site.time_zone))
-    used = {source for one in sources.values() for source in one if isinstance(source, Layout)}
+        points.append(_point(compiled_tag, model, sources[name], site.time_zone))
+    used = {
+        source for tag_sources in sources.values() for source in tag_sources if isinstance(source, Layout)
+    }
     used |= set(layout_of.values())
     plan = VirtualPlan(
         points=tuple(points),
-        layouts=tuple(_layouts(site, sorted(points, key=_place_in(made)), known)),
+        layouts=tuple(_layouts(site, sorted(points, key=_place_in(compiled_tags)), known)),
         read=tuple(layout for layout in read if layout in used),
         every_ns={name: scan.every_ns for name, scan in site.scans.items()},
     )
@@ -85,9 +90,9 @@ def _compiled(site: Site, problems: list[Problem]) -> dict[str, _Made]:
         for device in site.devices.values()
         for spec in tags_with(device.tags, is_of_each_moment).values()
     ]
-    made: dict[str, _Made] = {}
+    compiled_tags: dict[str, _Made] = {}
     if not specs:
-        return made
+        return compiled_tags
     kinds = {
         spec.point.name: KIND_OF[spec.point.type]
         for device in site.devices.values()
@@ -95,10 +100,10 @@ def _compiled(site: Site, problems: list[Problem]) -> dict[str, _Made]:
         if spec.point.type in KIND_OF and not device.name.startswith(INNER)
     }
     for device, spec in specs:
-        found = _compile_tag(device, spec, kinds, site, problems)
-        if found is not None:
-            made[spec.point.name] = _Made(device, spec, found)
-    return made
+        calculation = _compile_tag(device, spec, kinds, site, problems)
+        if calculation is not None:
+            compiled_tags[spec.point.name] = _Made(device, spec, calculation)
+    return compiled_tags
 
 
 def _compile_tag(
@@ -114,7 +119,7 @@ def _compile_tag(
 
     value = model.source if isinstance(model, CalculatedTag) else ""
     try:
-        found = compile_over_tags(
+        calculation = compile_over_tags(
             model.expr,
             device=value.partition("/")[0] or device,
             kinds=kinds,
@@ -127,16 +132,16 @@ def _compile_tag(
         expected = error.expected if type_ is None else f"a number, a switch or a text, not {type_.value}"
         problems.append(Problem((*spec.path, "expr"), error.found, expected))
         return None
-    objection = _objection(model, found, result, site.scans)
-    if objection is not None:
-        key, what, expected = objection
-        problems.append(Problem((*spec.path, key), what, expected))
+    conflict = _objection(model, calculation, result, site.scans)
+    if conflict is not None:
+        key, actual, expected = conflict
+        problems.append(Problem((*spec.path, key), actual, expected))
         return None
-    return found
+    return calculation
 
 
 def _type_named(error: ExpressionError, device: str, site: Site) -> ValueType | None:
-    """The type of the tag that an expression names, where there is one that cannot be calculated with."""
+    """Return the type of the tag named in an error if expressions do not support that type, otherwise None."""
     named = re.match("the name '([^']+)'", error.found)
     if named is None:
         return None
@@ -146,28 +151,28 @@ def _type_named(error: ExpressionError, device: str, site: Site) -> ValueType | 
 
 
 def _objection(
-    model: VirtualTag, found: Calculation, result: Kind, scans: Mapping[str, ScanClass]
+    model: VirtualTag, calculation: Calculation, result: Kind, scans: Mapping[str, ScanClass]
 ) -> tuple[str, str, str] | None:
-    """Key, found and expected of what does not go together."""
-    kind = found.expression.kind
+    """Return (key, found, expected) for the first inconsistent setting of a calculated tag, or None."""
+    kind = calculation.expression.kind
     if kind is not result and not (kind is Kind.INT and result is Kind.FLOAT):
         return "expr", f"an expression that gives {kind.value}", f"{result.value}, or another result:"
-    if not found.inputs and not model.scan:
+    if not calculation.inputs and not model.scan:
         return "expr", "an expression without a tag", "a tag in it, or scan: that says when"
     if model.scan and not scans[model.scan].every_ns:
         return "scan", f"{model.scan}, which is continuous", "a scan class with a period"
-    sensors = _sensors(found, model)
+    sensors = _sensors(calculation, model)
     if model.tolerance is not None and (sensors is None or sensors.way != "median"):
         return (
             "tolerance",
             "tolerance of another expression",
             "one that is median(…) of tags, and nothing else",
         )
-    if model.learn is not None and _detecting(found) in {None, "despike"}:
+    if model.learn is not None and _detecting(calculation) in {None, "despike"}:
         return "learn", "learn of another expression", "one that is outlier(…), season(…) or unusual(…)"
-    if "prev" in found.names and model.start is None:
+    if "prev" in calculation.names and model.start is None:
         return "expr", "prev without start", "start: beside it, the value to begin with"
-    if model.start is not None and "prev" not in found.names:
+    if model.start is not None and "prev" not in calculation.names:
         return "start", "start without prev in the expression", "prev, or no start"
     if model.start is not None and not _is_of(model.start, result):
         return "start", repr(model.start), result.value
@@ -179,13 +184,13 @@ def _is_of(value: object, kind: Kind) -> bool:
     return isinstance(value, classes) and (kind is Kind.BOOL or not isinstance(value, bool))
 
 
-def _ordered(made: Mapping[str, _Made], problems: list[Problem]) -> list[str]:
-    """Each tag behind those that it needs; a cycle is a fault of the tag in it that is written first."""
+def _ordered(compiled_tags: Mapping[str, _Made], problems: list[Problem]) -> list[str]:
+    """Sort the tags topologically. A cycle is reported at the tag in it that is declared first."""
     order: list[str] = []
-    state: dict[str, bool] = {}  # False: being looked at, True: done
-    for first in made:
+    state: dict[str, bool] = {}  # False: being visited, True: done
+    for first in compiled_tags:
         path = [first]
-        waiting = [iter(_needs(made, first))] if first not in state else []
+        waiting = [iter(_needs(compiled_tags, first))] if first not in state else []
         state.setdefault(first, False)
         while waiting:
             need = next(waiting[-1], None)
@@ -196,92 +201,103 @@ def _ordered(made: Mapping[str, _Made], problems: list[Problem]) -> list[str]:
             elif need not in state:
                 state[need] = False
                 path.append(need)
-                waiting.append(iter(_needs(made, need)))
+                waiting.append(iter(_needs(compiled_tags, need)))
             elif not state[need]:
-                problems.append(_cycle(made, path[path.index(need) :]))
+                problems.append(_cycle(compiled_tags, path[path.index(need) :]))
     return order
 
 
-def _needs(made: Mapping[str, _Made], name: str) -> list[str]:
-    return [one.tag for one in made[name].calculation.inputs if one.tag in made]
+def _needs(compiled_tags: Mapping[str, _Made], name: str) -> list[str]:
+    return [
+        tag_input.tag
+        for tag_input in compiled_tags[name].calculation.inputs
+        if tag_input.tag in compiled_tags
+    ]
 
 
-def _cycle(made: Mapping[str, _Made], names: list[str]) -> Problem:
-    places = {name: place for place, name in enumerate(made)}
-    first = names.index(min(names, key=places.__getitem__))
+def _cycle(compiled_tags: Mapping[str, _Made], names: list[str]) -> Problem:
+    positions = {name: position for position, name in enumerate(compiled_tags)}
+    first = names.index(min(names, key=positions.__getitem__))
     around = [*names[first:], *names[:first], names[first]]
     if len(around) > CYCLE_SHOWN_MAX:
         around = [*around[: CYCLE_SHOWN_MAX - 1], "…", around[-1]]
-    found = f"a cycle: {' needs '.join(around)}"
+    actual = f"a cycle: {' needs '.join(around)}"
     expected = "no tag that needs itself; prev is its own last value"
-    return Problem((*made[names[first]].spec.path, "expr"), found, expected)
+    return Problem((*compiled_tags[names[first]].spec.path, "expr"), actual, expected)
 
 
-def _point(one: _Made, model: VirtualTag, sources: frozenset[Source], time_zone: str | None) -> VirtualPoint:
-    beyond, point = model.out_of_range, one.spec.point
-    shown = TagExpression(point, point.type, one.calculation.expression, beyond.below, beyond.above)
+def _point(
+    compiled_tag: _Made, model: VirtualTag, sources: frozenset[Source], time_zone: str | None
+) -> VirtualPoint:
+    beyond, point = model.out_of_range, compiled_tag.spec.point
+    tag_expression = TagExpression(
+        point, point.type, compiled_tag.calculation.expression, beyond.below, beyond.above
+    )
     start = float(model.start) if point.type is ValueType.FLOAT and model.start is not None else model.start
     return VirtualPoint(
-        shown=shown,
-        names=one.calculation.names,
-        inputs=one.calculation.inputs,
-        redundant=_sensors(one.calculation, model),
-        detector=_detector(one, model, time_zone),
+        shown=tag_expression,
+        names=compiled_tag.calculation.names,
+        inputs=compiled_tag.calculation.inputs,
+        redundant=_sensors(compiled_tag.calculation, model),
+        detector=_detector(compiled_tag, model, time_zone),
         start=start,
         sources=sources,
     )
 
 
-def _detector(one: _Made, model: VirtualTag, time_zone: str | None) -> Setting | None:
-    function = _detecting(one.calculation)
+def _detector(compiled_tag: _Made, model: VirtualTag, time_zone: str | None) -> Setting | None:
+    function = _detecting(compiled_tag.calculation)
     if function is None:
         return None
-    from gateway.pipeline.flow.detection import Setting  # as above
+    from gateway.pipeline.flow.detection import Setting  # lazy import: only needed with detectors
 
     learn_s = (model.learn or LEARN_NS) / NS_PER_S
     zone = zone_of(time_zone) if function == "season" else None
-    return Setting(function, learn_s, one.spec.point.deadband, zone)
+    return Setting(function, learn_s, compiled_tag.spec.point.deadband, zone)
 
 
 def _detecting(calculation: Calculation) -> str | None:
-    """The detector that an expression is."""
+    """Return the name of the detector if the expression is a call to one, otherwise None."""
     tree = calculation.expression.tree
     name = tree.func.id if isinstance(tree, ast.Call) and isinstance(tree.func, ast.Name) else ""
     return name if name in DETECTORS else None
 
 
 def _sensors(calculation: Calculation, model: VirtualTag) -> RedundancyRule | None:
-    if any(one.is_before for one in calculation.inputs):
+    if any(tag_input.is_before for tag_input in calculation.inputs):
         return None
     return redundant(calculation.expression, model.tolerance)
 
 
-def _layouts(site: Site, points: Iterable[VirtualPoint], known: Iterable[Layout]) -> Iterable[Layout]:
-    """One for the tags of a device that are calculated together: each batch is whole and of one time."""
-    before = {_said(layout): layout for layout in known}
+def _layouts(site: Site, points: Iterable[VirtualPoint], previous: Iterable[Layout]) -> Iterable[Layout]:
+    """Yield a layout for each group of a device's tags that are calculated together.
+
+    Each batch is then complete and has a single timestamp.
+    """
+    before = {_said(layout): layout for layout in previous}
     groups: dict[tuple[str, frozenset[Source]], list[VirtualPoint]] = {}
-    for one in points:
-        groups.setdefault((one.shown.point.device, one.sources), []).append(one)
+    for point in points:
+        groups.setdefault((point.shown.point.device, point.sources), []).append(point)
     for (device, sources), members in groups.items():
         layout = Layout(
             device=device,
             scan=_scan(site, sources),
-            points=[one.shown.point for one in members],
+            points=[point.shown.point for point in members],
             attributes=site.devices[device].attributes,
         )
         yield before.get(_said(layout), layout)
 
 
-def _place_in(made: Mapping[str, _Made]) -> Callable[[VirtualPoint], int]:
-    places = {name: place for place, name in enumerate(made)}
-    return lambda one: places[one.shown.point.name]
+def _place_in(compiled_tags: Mapping[str, _Made]) -> Callable[[VirtualPoint], int]:
+    positions = {name: position for position, name in enumerate(compiled_tags)}
+    return lambda point: positions[point.shown.point.name]
 
 
 def _scan(site: Site, sources: Iterable[Source]) -> str:
-    """The scan class that makes them be calculated most often."""
+    """Return the fastest scan class among the sources."""
     names = {source.scan if isinstance(source, Layout) else source for source in sources}
-    known = sorted((site.scans[name].every_ns, name) for name in names if name in site.scans)
-    return known[0][1] if known else ""
+    periods = sorted((site.scans[name].every_ns, name) for name in names if name in site.scans)
+    return periods[0][1] if periods else ""
 
 
 def _said(layout: Layout) -> tuple[object, ...]:

@@ -1,6 +1,6 @@
-"""What a configuration writes to its disk in a day, and how long what is buffered lasts.
+"""Estimates a configuration's daily disk writes and how long its buffers last.
 
-Record sizes are those of the journal's own codec and packer on synthetic values that walk in small steps.
+Record sizes are measured by running the journal's codec and compression on synthetic random-walk values.
 """
 
 from __future__ import annotations
@@ -33,61 +33,65 @@ from gateway.pipeline.plan.subscriptions import (
     policy_of,
 )
 
-PAGE_BYTES: Final = 4096  # what a commit writes at least, and once more of the page it begins in
+PAGE_BYTES: Final = 4096  # each commit writes whole pages and rewrites the page it starts in
 DAY_S: Final = 86_400
-SAVES_PER_S: Final = 1.0  # of the cursors of a lane in which something is delivered
-PRECISE_SAVES_PER_S: Final = 5.0  # where the clients of a server are among its takers
+SAVES_PER_S: Final = 1.0  # cursor saves per second in a lane that is delivering
+PRECISE_SAVES_PER_S: Final = 5.0  # the same, if the lane's consumers include server clients
 SAMPLE_RECORDS_MAX: Final = 500
-SEGMENT_S_MAX: Final = 3600.0  # after it a segment is sealed, and the next one says all layouts again
+SEGMENT_S_MAX: Final = 3600.0  # maximum segment age; each new segment repeats the layout definitions
 
 
 class StreamCost(msgspec.Struct, frozen=True, kw_only=True):
-    """One rule in one lane."""
+    """The storage cost of one rule in one lane."""
 
     name: str
     lane: Priority
     records_per_s: float
-    record_bytes: float  # on average, packed
+    record_bytes: float  # average size after compression
     buffer_bytes: int
     keep_ns: int
-    lasts_s: float | None  # until the buffer is full or old; None where nothing is recorded
+    lasts_s: float | None  # time until the size or age limit is reached; None if nothing is recorded
 
     @property
     def bytes_per_day(self) -> float:
-        """Of its records, packed."""
+        """The compressed size of the records written per day."""
         return self.records_per_s * self.record_bytes * DAY_S
 
 
 class Wear(msgspec.Struct, frozen=True, kw_only=True):
-    """At one share of values that change."""
+    """The estimated disk writes for a given fraction of changing values."""
 
     share: float
     streams: tuple[StreamCost, ...]
     commits_per_s: float
-    packed: float  # bytes after packing for each byte before
-    bytes_per_day: float  # the journal grows by, before anything is deleted
-    disk_bytes_per_day: float  # whole pages, as the disk is asked to write them
+    packed: float  # compressed size divided by uncompressed size
+    bytes_per_day: float  # journal growth, before any deletion
+    disk_bytes_per_day: float  # bytes written to the disk, in whole pages
 
 
 def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
-    """`share`: of the values that change from one scan to the next, 0 to 1; 1 is the worst there can be."""
+    """Estimate disk writes. `share` is the fraction of values that change per scan, from 0 to 1 (worst case)."""
     site, layouts = compiled.site, compiled.layouts
     periods_ns = periods_of(compiled, costs)
     streams: list[tuple[str, Stream, int, int]] = []
-    for kept in kept_of(site):
-        columns = columns_of(kept, layouts)
+    for subscription in kept_of(site):
+        columns = columns_of(subscription, layouts)
         for priority in LANES:
-            is_spilled = priority is Priority.NORMAL and is_spilling(kept.buffer)
+            is_spilled = priority is Priority.NORMAL and is_spilling(subscription.buffer)
             lane = Priority.SPILLED if is_spilled else priority
             stream = Stream(
-                name=kept.name,
-                policy=policy_of(kept.report),
+                name=subscription.name,
+                policy=policy_of(subscription.report),
                 lane=lane,
                 columns=columns[priority],
             )
-            name = kept.name if kept.rule is None else f"{kept.rule.index} {kept.rule.about}"
-            bound = buffer_bytes(site, kept.buffer, lane)
-            streams.append((name, stream, bound, keep_ns(kept.buffer, lane)))
+            name = (
+                subscription.name
+                if subscription.rule is None
+                else f"{subscription.rule.index} {subscription.rule.about}"
+            )
+            bound = buffer_bytes(site, subscription.buffer, lane)
+            streams.append((name, stream, bound, keep_ns(subscription.buffer, lane)))
     for stream in history_streams(site, layouts, windows=compiled.windows):
         history = site.journal.history
         assert history is not None
@@ -95,45 +99,45 @@ def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
         streams.append(
             ("history", stream, min(history.max_bytes, lane_bytes(site, stream.lane)), history.keep_ns)
         )
-    found: list[StreamCost] = []
-    commits = grows = pages = plain = packed = 0.0
+    stream_costs: list[StreamCost] = []
+    commits = grows = pages = uncompressed = packed = 0.0
     for lane in (*LANES, Priority.SPILLED):
-        own = [one for one in streams if one[1].lane is lane and one[1].columns]
-        flows = [flow for _name, stream, *_ in own for flow in flows_of(stream, periods_ns, share)]
-        made = _Lane(site, flows)
-        if lane is not Priority.SPILLED:  # which the disk sees only while the uplink does not keep up
-            commits += made.commits_per_s
-            grows += made.bytes_per_s
-            pages += made.bytes_per_s + made.commits_per_s * PAGE_BYTES
-        plain += made.plain_per_s
-        packed += made.records_per_s_bytes
-        for name, stream, limit, kept_ns in own:
+        lane_streams = [entry for entry in streams if entry[1].lane is lane and entry[1].columns]
+        flows = [flow for _name, stream, *_ in lane_streams for flow in flows_of(stream, periods_ns, share)]
+        estimate = _Lane(site, flows)
+        if lane is not Priority.SPILLED:  # the spilled lane is written only while the uplink lags
+            commits += estimate.commits_per_s
+            grows += estimate.bytes_per_s
+            pages += estimate.bytes_per_s + estimate.commits_per_s * PAGE_BYTES
+        uncompressed += estimate.plain_per_s
+        packed += estimate.records_per_s_bytes
+        for name, stream, limit, max_age_ns in lane_streams:
             records = sum(flow.per_s for flow in flows if flow.stream is stream)
-            size = made.bytes_of(stream)
-            fills_s = limit / made.records_per_s_bytes if made.records_per_s_bytes else None
-            found.append(
+            size = estimate.bytes_of(stream)
+            fills_s = limit / estimate.records_per_s_bytes if estimate.records_per_s_bytes else None
+            stream_costs.append(
                 StreamCost(
                     name=name,
                     lane=lane,
                     records_per_s=records,
                     record_bytes=size / records if records else 0.0,
                     buffer_bytes=limit,
-                    keep_ns=kept_ns,
-                    lasts_s=None if fills_s is None else min(fills_s, kept_ns / 1e9),
+                    keep_ns=max_age_ns,
+                    lasts_s=None if fills_s is None else min(fills_s, max_age_ns / 1e9),
                 )
             )
     return Wear(
         share=share,
-        streams=tuple(found),
+        streams=tuple(stream_costs),
         commits_per_s=commits,
-        packed=packed / plain if plain else 1.0,
+        packed=packed / uncompressed if uncompressed else 1.0,
         bytes_per_day=grows * DAY_S,
         disk_bytes_per_day=pages * DAY_S,
     )
 
 
 class _Lane:
-    """The records of one lane, measured on a sample of what one commit holds."""
+    """The write rates of one lane, measured on a sample commit."""
 
     def __init__(self, site: Site, flows: list[Flow]) -> None:
         rate = sum(flow.per_s for flow in flows)
@@ -153,43 +157,43 @@ class _Lane:
         is_precise = any(name.startswith(SERVER) for name in names)
         often = min(rate, at_most, PRECISE_SAVES_PER_S) if is_precise else SAVES_PER_S
         saves = often * sample.cursors(names) if rate else 0.0
-        anew = sum(definitions.values()) / SEGMENT_S_MAX
-        self.bytes_per_s = self.records_per_s_bytes + saves + anew
+        definitions_per_s = sum(definitions.values()) / SEGMENT_S_MAX
+        self.bytes_per_s = self.records_per_s_bytes + saves + definitions_per_s
 
     def bytes_of(self, stream: Stream) -> float:
-        """A second, packed."""
+        """Return a stream's compressed bytes per second."""
         return self._plain.get(stream.name, 0.0) * self._packed
 
 
 class _Sample:
-    """Records of the journal."""
+    """Generates sample journal records to measure their size."""
 
     def __init__(self, site: Site) -> None:
         self._site = site
-        self._chance = random.Random(1)  # noqa: S311 - the same plan each time
+        self._chance = random.Random(1)  # noqa: S311 - seeded for reproducible estimates
         self._values = SampleValues()
 
     def record(self, flow: Flow) -> bytes:
-        """The next one of a flow, as the journal writes it."""
+        """Return the next record of a flow, encoded as in the journal."""
         batch = self._values.batch(flow)
         body = codec.encode_batch(batch, b"\0" * codec.LAYOUT_ID_BYTES)
         tag = codec.stream_tag(flow.stream.name)
         return record.encode(RecordType.BATCH, (batch.epoch, batch.seq), tag, batch.received_ns, body, 0)
 
     def definition(self, layout: Layout) -> int:
-        """Bytes that say what a layout is."""
+        """Return the size of a layout's definition record in bytes."""
         content = codec.layout_content(layout)
         return record.OVERHEAD_BYTES + len(codec.encode_definition(content, self._site.version)[1])
 
     def cursors(self, names: list[str]) -> int:
-        """Bytes of one save."""
+        """Return the size of one cursor save in bytes."""
         low = (WALL_NS // 10**9, 10**6)
         notes = [CursorNote(name, (name,), low, (), 10**15, 10**9, "drop_oldest", 0, low) for name in names]
-        note = CursorsNote(10**15, 10**15, tuple(notes))
-        return record.OVERHEAD_BYTES + len(codec.encode_note(note))
+        cursors_note = CursorsNote(10**15, 10**15, tuple(notes))
+        return record.OVERHEAD_BYTES + len(codec.encode_note(cursors_note))
 
     def packed(self, flows: list[Flow], count: float) -> float:
-        """What is left of a commit of so many records, for each byte."""
+        """Return the compressed-to-uncompressed size ratio for a commit of `count` records."""
         number = max(1, min(SAMPLE_RECORDS_MAX, round(count)))
         chosen = self._chance.choices(flows, [flow.per_s for flow in flows], k=number)
         items = [self.record(flow) for flow in chosen]

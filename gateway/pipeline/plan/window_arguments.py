@@ -1,4 +1,4 @@
-"""Finds the calculated sources of windows that can be calculated for stored events too."""
+"""Finds the calculated window inputs that can also be computed for stored events."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.pipeline.windows.stored_arguments import Derived
 def derived_sources(
     groups: Iterable[WindowGroup], virtual: VirtualPlan, layouts: LayoutIndex
 ) -> dict[Layout, list[Derived]]:
-    """Return them by the layout of the tag that they are calculated from."""
+    """Return the derivable window inputs, keyed by the layout of the tag they are calculated from."""
     points = {point.shown.point.name: point for point in virtual.points}
     calculated = set(virtual.layouts)
     used = dict.fromkeys(

@@ -1,4 +1,4 @@
-"""Tags over time of a configuration, compiled: what each is made of, and which spans they share."""
+"""Compiles window tags (aggregates over time): resolves their inputs and groups those that share spans."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from gateway.pipeline.plan.history_rule import recorded_at_all, recorded_each_sc
 from gateway.pipeline.plan.window_arguments import derived_sources
 from gateway.pipeline.windows.plan import OF_READINGS, ValuePosition, WindowGroup, WindowPlan, WindowTag
 
-_TYPES: Final = {  # of what stands in a function over time; else numbers
+_TYPES: Final = {  # allowed input types by window function; the default is numbers
     "count": set(ValueType),
     "stuck": {ValueType.BOOL, ValueType.INT, ValueType.FLOAT},
     **{function: {ValueType.BOOL} for function in OVER_TRUTH},
@@ -33,7 +33,7 @@ _NOT_OF_THE_VALUE: Final = frozenset(Tag.model_fields) - {"expr", "convert", "re
 
 
 class _Key(NamedTuple):
-    """Tags with the same are told together."""
+    """The window settings of a tag. Tags with equal keys are reported together."""
 
     device: str
     every: str | None
@@ -45,37 +45,37 @@ class _Key(NamedTuple):
 
 
 class _Alike(NamedTuple):
-    """Tags with the same spans, as devices of a template have them."""
+    """Tags with the same spans, shareable among the devices of a template."""
 
     specs: tuple[TagSpec, ...]
     points: tuple[Point, ...]
 
 
 class Grouped(NamedTuple):
-    """A layout for tags with the same spans, before it is known what they are made of."""
+    """A layout for tags with the same spans, before their inputs are resolved."""
 
     key: _Key
     layout: Layout
-    alike: _Alike  # the same object for devices that say the same
-    tags: Mapping[str, TagSpec]  # of the device
+    alike: _Alike  # shared by devices with the same template
+    tags: Mapping[str, TagSpec]  # the device's window tags
 
-    def problem(self, spec: TagSpec, key: str, found: str, expected: str) -> Problem:
-        """What is wrong with one of `alike`."""
-        return Problem((*self.tags[spec.name].path, key), found, expected)
+    def problem(self, spec: TagSpec, key: str, actual: str, expected: str) -> Problem:
+        """Return a `Problem` located at `key` of a tag in this group."""
+        return Problem((*self.tags[spec.name].path, key), actual, expected)
 
     def name_of(self, spec: TagSpec) -> str:
-        """Of one of `alike`, as device/tag."""
+        """Return the full name (device/tag) of a tag in this group."""
         return f"{self.key.device}/{spec.name}"
 
 
-def group_windows(site: Site, known: Iterable[Layout]) -> list[Grouped]:
-    """Of the layouts `known` from before, those that say the same go on being used."""
+def group_windows(site: Site, previous: Iterable[Layout]) -> list[Grouped]:
+    """Group each device's window tags by their spans, reusing unchanged layouts from `previous`."""
     before: dict[str, list[Layout]] = {}
-    for layout in known:
+    for layout in previous:
         before.setdefault(layout.device, []).append(layout)
-    made: list[Grouped] = []
+    grouped: list[Grouped] = []
     of_templates: dict[TemplateTags, dict[_Key, _Alike]] = {}
-    first: dict[_Key, Layout] = {}  # of devices that say the same
+    first: dict[_Key, Layout] = {}  # first layout per key, as a model for similar devices
     for device in site.devices.values():
         tags = tags_with(device.tags, is_over_time)
         if isinstance(tags, DeviceTags):
@@ -94,17 +94,23 @@ def group_windows(site: Site, known: Iterable[Layout]) -> list[Grouped]:
                 like=first.get(key),
             )
             first.setdefault(key, layout)
-            same = next((one for one in before.get(device.name, ()) if _says_the_same(one, layout)), layout)
-            made.append(Grouped(key._replace(device=device.name), same, alike, tags))
-    return made
+            same = next(
+                (candidate for candidate in before.get(device.name, ()) if _says_the_same(candidate, layout)),
+                layout,
+            )
+            grouped.append(Grouped(key._replace(device=device.name), same, alike, tags))
+    return grouped
 
 
 def _together(specs: Iterable[TagSpec]) -> dict[_Key, _Alike]:
-    """By their spans; the keys have no device."""
+    """Group tags by their spans. The keys have an empty device name."""
     groups: dict[_Key, list[TagSpec]] = {}
     for spec in specs:
         groups.setdefault(_key("", _model(spec)), []).append(spec)
-    return {key: _Alike(tuple(own), tuple([one.point for one in own])) for key, own in groups.items()}
+    return {
+        key: _Alike(tuple(members), tuple([member.point for member in members]))
+        for key, members in groups.items()
+    }
 
 
 def _key(device: str, model: VirtualTag) -> _Key:
@@ -112,37 +118,43 @@ def _key(device: str, model: VirtualTag) -> _Key:
     return _Key(device, model.every, model.over, while_, model.so_far, model.late, model.offset or None)
 
 
-def _says_the_same(one: Layout, other: Layout) -> bool:
-    if (one.is_of_spans, one.attributes, len(one)) != (other.is_of_spans, other.attributes, len(other)):
+def _says_the_same(layout: Layout, other: Layout) -> bool:
+    if (layout.is_of_spans, layout.attributes, len(layout)) != (
+        other.is_of_spans,
+        other.attributes,
+        len(other),
+    ):
         return False
-    return one.points == other.points
+    return layout.points == other.points
 
 
 def compile_windows(
     site: Site, grouped: Sequence[Grouped], layouts: Iterable[Layout], virtual: VirtualPlan
 ) -> tuple[WindowPlan, list[Problem]]:
-    """The plan, and each fault with its place. `layouts`: all that there are, those of `grouped` too."""
+    """Return the window plan and the problems found. `layouts` are all layouts, including those of `grouped`."""
     problems: list[Problem] = []
-    places = LayoutIndex(layouts)
-    needs = {one.shown.point.name: [made_of.tag for made_of in one.inputs] for one in virtual.points}
+    layout_index = LayoutIndex(layouts)
+    needs = {
+        point.shown.point.name: [tag_input.tag for tag_input in point.inputs] for point in virtual.points
+    }
     over_time = {group.layout for group in grouped}
-    sources_of = _Sources(site, places, {*over_time, *virtual.layouts}, needs, problems)
+    sources_of = _Sources(site, layout_index, {*over_time, *virtual.layouts}, needs, problems)
     groups: list[WindowGroup] = []
     of_spans = _lengths(grouped, virtual)
     for group in grouped:
-        found = sources_of.group(group)
-        condition = None if group.key.while_ is None else _condition(site, group, places, problems)
+        resolved = sources_of.group(group)
+        condition = None if group.key.while_ is None else _condition(site, group, layout_index, problems)
         if condition is not None:
             for spec in group.alike.specs:
                 name = condition.layout.points[condition.column].name
                 needs.setdefault(group.name_of(spec), []).append(name)
-        if found is not None and (condition is None) is (group.key.while_ is None):
+        if resolved is not None and (condition is None) is (group.key.while_ is None):
             every = None if group.key.every is None else every_of(group.key.every, group.key.offset_ns)
             groups.append(
                 WindowGroup(
                     layout=group.layout,
-                    sources=found.sources,
-                    tags=found.tags,
+                    sources=resolved.sources,
+                    tags=resolved.tags,
                     every=every,
                     over_ns=group.key.over_ns or 0,
                     condition=condition,
@@ -151,13 +163,15 @@ def compile_windows(
                     said=_said(group.key),
                 )
             )
-    if needs:  # else each is made of what devices say
+    if needs:  # otherwise all inputs are read directly from devices
         problems += _cycles(grouped, needs)
-        names = {name for found in needs.values() for name in found}
+        names = {name for dependencies in needs.values() for name in dependencies}
         within = {
-            name for name in names if (place := places.named(name)) is not None and place[0] in over_time
+            name
+            for name in names
+            if (location := layout_index.named(name)) is not None and location[0] in over_time
         }
-        groups.sort(key=lambda group: max(_depth(one.name, needs, within) for one in group.layout.points))
+        groups.sort(key=lambda group: max(_depth(point.name, needs, within) for point in group.layout.points))
     all_sources = {source for group in groups for source in group.sources}
     holds_ns = {
         layout: stale_after_ns(site.scans[layout.scan].every_ns)
@@ -172,7 +186,7 @@ def compile_windows(
         recorded=recorded_at_all(site, [layout for layout in all_sources if not layout.is_inner]),
         counted=counted,
         recorded_each_scan=recorded_each_scan(site, counted),
-        derived=derived_sources(groups, virtual, places),
+        derived=derived_sources(groups, virtual, layout_index),
         definition=_Definitions(site).of,
         zone=zone_of(site.time_zone),
     )
@@ -184,10 +198,11 @@ class _Definitions:
 
     def __init__(self, site: Site) -> None:
         self._devices: Final = site.devices
-        self._known: Final[dict[int, object]] = {}  # by id of the model, which devices of a template share
+        # by id of the model, which the devices of a template share
+        self._known: Final[dict[int, object]] = {}
 
     def of(self, point: Point) -> object:
-        """Return them, or None for a point that is not a configured tag."""
+        """Return the settings that determine a point's value, or None if it is not a configured tag."""
         device = self._devices.get(point.device)
         spec = None if device is None else device.tags.get(point.tag)
         if spec is None:
@@ -209,14 +224,14 @@ def _counted(groups: Iterable[WindowGroup], polled: Collection[Layout]) -> dict[
 
 
 class _Made(NamedTuple):
-    """What tags with the same spans are made of."""
+    """The resolved inputs of a group of tags with the same spans."""
 
     sources: tuple[Layout, ...]
     tags: tuple[WindowTag, ...]
 
 
 class _Sources:
-    """Finds what tags are made of: of devices that say the same, once."""
+    """Resolves the inputs of window tags, once for all devices with the same template."""
 
     def __init__(
         self,
@@ -226,59 +241,61 @@ class _Sources:
         needs: dict[str, list[str]],
         problems: list[Problem],
     ) -> None:
-        """`calculated`: layouts that no device has. What tags need of them is added to `needs`."""
+        """`calculated` are the layouts not read from a device. Dependencies on them are added to `needs`."""
         self._site: Final = site
         self._places: Final = places
         self._calculated: Final = calculated
         self._needs: Final = needs
         self._problems: Final = problems
         self._tags_of: Final = _Tags()
-        self._known: Final[dict[int, _Made]] = {}  # by id of what is alike
+        self._known: Final[dict[int, _Made]] = {}  # by id of the `_Alike`
         self._same: Final[dict[tuple[WindowTag, ...], tuple[WindowTag, ...]]] = {}
 
     def group(self, group: Grouped) -> _Made | None:
-        """None where one of them has a fault."""
-        known = self._known.get(id(group.alike))
-        if known is not None:
-            own = [self._places.alike(layout, group.key.device) for layout in known.sources]
-            sources = tuple([layout for layout in own if layout is not None])
-            if len(sources) == len(own):
-                return _Made(sources, known.tags)
-        tags, found, is_alone = list[WindowTag](), dict[Layout, int](), True
+        """Resolve the inputs of a group. Return None if any of its tags has an error."""
+        cached = self._known.get(id(group.alike))
+        if cached is not None:
+            device_layouts = [self._places.alike(layout, group.key.device) for layout in cached.sources]
+            sources = tuple([layout for layout in device_layouts if layout is not None])
+            if len(sources) == len(device_layouts):
+                return _Made(sources, cached.tags)
+        tags, source_numbers, is_alone = list[WindowTag](), dict[Layout, int](), True
         for spec in group.alike.specs:
             call = self._tags_of.call(spec)
-            place = _place(self._site, group, spec, call, self._places, self._problems)
-            if place is None:
+            location = _place(self._site, group, spec, call, self._places, self._problems)
+            if location is None:
                 continue
-            layout, column = place
-            tags.append(self._tags_of.tag(spec, found.setdefault(layout, len(found)), column))
-            if layout in self._calculated:  # else nothing is within it
+            layout, column = location
+            tags.append(
+                self._tags_of.tag(spec, source_numbers.setdefault(layout, len(source_numbers)), column)
+            )
+            if layout in self._calculated:  # device tags have no further dependencies
                 self._needs[group.name_of(spec)] = [layout.points[column].name]
             is_alone = is_alone and layout not in self._calculated and "/" not in call.inside
         if len(tags) < len(group.alike.specs):
             return None
-        made = _Made(tuple(found), self._same.setdefault(tuple(tags), tuple(tags)))
+        resolved = _Made(tuple(source_numbers), self._same.setdefault(tuple(tags), tuple(tags)))
         if is_alone:
-            self._known[id(group.alike)] = made
-        return made
+            self._known[id(group.alike)] = resolved
+        return resolved
 
 
 class _Tags:
-    """What tags say: devices of a template share their models, and so what follows from them."""
+    """A cache of parsed calls and `WindowTag` objects, shared by the devices of a template."""
 
     def __init__(self) -> None:
         self._calls: dict[str, Call] = {}
         self._tags: dict[tuple[int, int, int], WindowTag] = {}
 
     def call(self, spec: TagSpec) -> Call:
-        """The function over time."""
+        """Return the parsed window function call of a tag."""
         expr = _model(spec).expr
-        found = self._calls.get(expr) or call_of(expr)
-        assert found is not None
-        return self._calls.setdefault(expr, found)
+        call = self._calls.get(expr) or call_of(expr)
+        assert call is not None
+        return self._calls.setdefault(expr, call)
 
     def tag(self, spec: TagSpec, source: int, column: int) -> WindowTag:
-        """`source` and `column`: as in `WindowTag`."""
+        """Return the cached `WindowTag` for a tag, source and column."""
         key = id(spec.model), source, column
         if key not in self._tags:
             self._tags[key] = _tag(_model(spec), self.call(spec), source, column)
@@ -286,15 +303,15 @@ class _Tags:
 
 
 def _lengths(grouped: Sequence[Grouped], virtual: VirtualPlan) -> dict[Layout, float]:
-    """Layouts whose values are each of a whole span, with the seconds that one has, about."""
+    """Return the layouts whose values each cover a whole span, with the approximate span length in seconds."""
     spans = {
-        one.layout: float(every_of(one.key.every).about_s) if one.key.every is not None else 1.0
-        for one in grouped
-        if one.key.over_ns is None and not one.key.so_far
+        group.layout: float(every_of(group.key.every).about_s) if group.key.every is not None else 1.0
+        for group in grouped
+        if group.key.over_ns is None and not group.key.so_far
     }
-    made_of = {one.shown.point.name: one.sources for one in virtual.points}
+    sources_by_name = {point.shown.point.name: point.sources for point in virtual.points}
     for layout in virtual.layouts:
-        sources = made_of[layout.points[0].name]
+        sources = sources_by_name[layout.points[0].name]
         lengths = [spans[source] for source in sources if isinstance(source, Layout) and source in spans]
         if lengths and len(lengths) == len(sources):
             spans[layout] = min(lengths)
@@ -302,14 +319,14 @@ def _lengths(grouped: Sequence[Grouped], virtual: VirtualPlan) -> dict[Layout, f
 
 
 def _depth(name: str, needs: Mapping[str, Sequence[str]], over_time: Collection[str]) -> int:
-    """How many functions over time are within that of a tag: those inside are told first."""
+    """Return the nesting depth of window functions in a tag. Inner ones are reported first."""
     if name not in needs:
         return 0
     reached, depth, seen = set(needs[name]), 0, {name}
     while reached:
-        depth += any(one in over_time for one in reached)
+        depth += any(dependency in over_time for dependency in reached)
         seen |= reached
-        reached = {below for one in reached for below in needs.get(one, ())} - seen
+        reached = {below for dependency in reached for below in needs.get(dependency, ())} - seen
     return depth
 
 
@@ -323,32 +340,32 @@ def _said(key: _Key) -> str:
 
 
 def _condition(
-    site: Site, group: Grouped, places: LayoutIndex, problems: list[Problem]
+    site: Site, group: Grouped, layout_index: LayoutIndex, problems: list[Problem]
 ) -> ValuePosition | None:
-    """Where `while` is to be seen."""
+    """Return the layout and column of a group's `while` condition, or None on error."""
     text = group.key.while_ or ""
     inner = f"{INNER}{group.key.device}/{condition_name(text)}"
-    place = places.named(tag_in(text, group.key.device, site.devices) or inner)
-    if place is None:
-        return None  # its own fault is told where it is calculated
-    kind = place[0].points[place[1]].type
+    location = layout_index.named(tag_in(text, group.key.device, site.devices) or inner)
+    if location is None:
+        return None  # the error is reported when its expression is compiled
+    kind = location[0].points[location[1]].type
     if kind is ValueType.BOOL:
-        return ValuePosition(*place)
-    found = f"{text}, which is {kind.value}"
-    problems += [group.problem(one, "while", found, "what is true or false") for one in group.alike.specs]
+        return ValuePosition(*location)
+    actual = f"{text}, which is {kind.value}"
+    problems += [group.problem(spec, "while", actual, "what is true or false") for spec in group.alike.specs]
     return None
 
 
 def _place(
-    site: Site, group: Grouped, spec: TagSpec, call: Call, places: LayoutIndex, problems: list[Problem]
+    site: Site, group: Grouped, spec: TagSpec, call: Call, layout_index: LayoutIndex, problems: list[Problem]
 ) -> ValuePosition | None:
-    """What a tag is made of."""
+    """Return the layout and column of a window tag's input, or None on error."""
     function, inside = call.function, call.inside
     name = tag_in(inside, group.key.device, site.devices) or f"{INNER}{group.name_of(spec)}"
-    place = places.named(name)
-    if place is None:
-        return None  # its own fault is told where it is calculated
-    layout, column = place
+    location = layout_index.named(name)
+    if location is None:
+        return None  # the error is reported when its expression is compiled
+    layout, column = location
     kind = layout.points[column].type
     if kind not in _TYPES.get(function, _NUMBERS):
         expected = "what is true or false" if function in OVER_TRUTH else "numbers"
@@ -381,13 +398,13 @@ def _tag(model: VirtualTag, call: Call, source: int, column: int) -> WindowTag:
 def _cycles(grouped: Sequence[Grouped], needs: Mapping[str, Sequence[str]]) -> Iterable[Problem]:
     for group in grouped:
         for spec in group.alike.specs:
-            own = group.name_of(spec)
-            waiting, seen = list(needs.get(own, ())), set[str]()
+            tag_name = group.name_of(spec)
+            waiting, seen = list(needs.get(tag_name, ())), set[str]()
             while waiting:
                 name = waiting.pop()
-                if name == own:
-                    found = f"a cycle: {name} is made of itself"
-                    yield group.problem(spec, "expr", found, "no tag that needs itself")
+                if name == tag_name:
+                    actual = f"a cycle: {name} is made of itself"
+                    yield group.problem(spec, "expr", actual, "no tag that needs itself")
                     break
                 if name not in seen:
                     seen.add(name)

@@ -1,4 +1,4 @@
-"""What `gateway explain` says in words: when a value is sent, and what may be written."""
+"""Descriptions for `gateway explain`: when a value is sent, and what may be written."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from gateway.pipeline.translate.payload import encode
 
 
 def shown(value: Value) -> Shown:
-    """For JSON and people: bytes as hexadecimal digits, structures as their JSON."""
+    """Format a value for JSON or display: bytes as hexadecimal, structures as JSON text."""
     if isinstance(value, list | dict):
         return encode(value).decode()
     return value.hex(" ").upper() if isinstance(value, bytes) else value
@@ -29,7 +29,7 @@ def report_words(
     quality: Quality,
     now_ns: int,
 ) -> str:
-    """Whether the value is sent, and when again. Without `standing` only what the rule says."""
+    """Describe whether a value was sent and when it is sent next. Without `standing`, describe only the rule."""
     if policy.on is ReportOn.SCAN:
         return "each time it is read"
     if policy.on is ReportOn.BEND:
@@ -37,19 +37,19 @@ def report_words(
         return f"{line}, and every {duration_text(policy.heartbeat_ns)}" if policy.heartbeat_ns else line
     band = f"{deadband:g}{' ' + unit if unit else ''}"
     change = f"when it changes by more than {band}" if deadband else "when it changes"
-    again = f"{change}, and every {duration_text(policy.heartbeat_ns)}" if policy.heartbeat_ns else change
+    trigger = f"{change}, and every {duration_text(policy.heartbeat_ns)}" if policy.heartbeat_ns else change
     if standing is None:
-        return again
+        return trigger
     since = "" if standing.sent_ns is None else f" {(now_ns - standing.sent_ns) / 1e9:.1f} s ago"
     if standing.is_held:
         return f"held back: sent{since}, and at most every {duration_text(policy.min_ns)}"
     if (standing.last, standing.quality) == (value, quality):
-        return f"sent{since}; again {again}"
+        return f"sent{since}; again {trigger}"
     return f"not sent: within {band} of {shown(standing.last)}, sent{since or ' last'}"
 
 
 def what_may_be_written(spec: TagSpec) -> str:
-    """The limits of a writable tag."""
+    """Describe the limits of a writable tag."""
     write, unit = spec.model.write, f" {spec.point.unit}" if spec.point.unit else ""
     low, high = (None, None) if write is None else (write.min, write.max)
     if low is None:

@@ -1,4 +1,4 @@
-"""The health of what belongs to no part: the clock, certificates, and features that cannot be used."""
+"""Gateway-wide health checks: clock steps, expiring certificates and unusable features."""
 
 from __future__ import annotations
 
@@ -17,55 +17,59 @@ from gateway.shipped_features import SHIPPED_FEATURES
 
 _log = logging.getLogger("gateway")
 
-STEP_NS_MIN: Final = 2_000_000_000  # a clock that is set by less is corrected, not set
+STEP_NS_MIN: Final = 2_000_000_000  # smaller clock changes count as corrections, not steps
 STEP_SHOWN_NS: Final = 3600 * 1_000_000_000
 CERTIFICATES_EVERY_NS: Final = 6 * 3600 * 1_000_000_000
 
 
 class ClockAndCertificates(Part):
-    """Looks once a second, and says each change once in the log."""
+    """Monitors the clock and certificates, and logs each new warning once."""
 
     def __init__(
         self, site: Callable[[], Site], *, clock: Clock, read_files: Callable[[Callable[[], None]], None]
     ) -> None:
-        """`site()`: the configuration now. `read_files(work)`: have work done that reads files."""
+        """`site()` returns the current configuration.
+
+        `read_files(work)` schedules a function that reads files.
+        """
         self._site: Final = site
         self._clock: Final = clock
         self._read_files: Final = read_files
         self._apart_ns = clock.wall_ns() - clock.monotonic_ns()
-        self._step: tuple[int, int] | None = None  # by how much the clock was set last, and when
+        self._step: tuple[int, int] | None = None  # size and monotonic time of the last clock step
         self._certificates: tuple[CertificateExpiry, ...] = ()
-        self._look_ns = 0  # at certificates
+        self._look_ns = 0  # time of the next certificate check
 
     def each_second(self) -> None:
-        """Once a second."""
+        """Check the clock, and the certificates if their check is due."""
         now_ns = self._clock.monotonic_ns()
         self._look_at_clock(now_ns)
         if now_ns >= self._look_ns:
             self.look_at_certificates()
 
     def look_at_certificates(self) -> None:
-        """Now, as after a reload: they may be new."""
+        """Check the certificates now, for example after a reload."""
         self._look_ns = self._clock.monotonic_ns() + CERTIFICATES_EVERY_NS
         site, now = self._site(), self._now()
 
         def read() -> None:
-            found = tuple(ending_soon(site, now))
-            for one in found:
-                if one not in self._certificates:
-                    _log.warning(one.said(now))
-            self._certificates = found
+            expiring = tuple(ending_soon(site, now))
+            for expiry in expiring:
+                if expiry not in self._certificates:
+                    _log.warning(expiry.said(now))
+            self._certificates = expiring
 
         self._read_files(read)
 
     def health(self) -> ServiceHealth:
-        """Warnings: values are kept all the same."""
+        """Return the health. All findings are only warnings, because values are still recorded."""
         return ServiceHealth(warnings=tuple(self._warnings()), names_itself=True)
 
     def _warnings(self) -> Iterator[str]:
         left_out = self._site().left_out
         yield from left_out
-        for name, reason in features().unusable.items():  # a shipped one may have been removed on purpose
+        # a built-in feature may have been removed on purpose
+        for name, reason in features().unusable.items():
             is_shipped = any(package.endswith(f".{name}") for package in SHIPPED_FEATURES)
             if not is_shipped and not any(reason in line for line in left_out):
                 yield reason
@@ -75,7 +79,7 @@ class ClockAndCertificates(Part):
             if ago_ns < STEP_SHOWN_NS:
                 yield f"{_of_step(by_ns)} {duration(ago_ns / 1e9)} ago"
         now = self._now()
-        yield from (one.said(now) for one in self._certificates)
+        yield from (expiry.said(now) for expiry in self._certificates)
 
     def _look_at_clock(self, now_ns: int) -> None:
         apart_ns = self._clock.wall_ns() - now_ns

@@ -1,4 +1,4 @@
-"""Questions about the past of a running gateway: a worker thread reads, in turns, and never for too long."""
+"""Runs history queries on a worker thread, interleaved and with a timeout."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ from gateway.pipeline.views.source import HistoryStatus
 _log = logging.getLogger("gateway.history")
 
 # Limit (Status API): History queries in progress.
-# Beyond: The query is refused.
-AT_ONCE_MAX: Final = 4  # questions at work; more are refused
-ANSWER_NS_MAX: Final = 30_000_000_000  # for one page
+# Beyond: The query is rejected.
+AT_ONCE_MAX: Final = 4  # concurrent queries; more are rejected
+ANSWER_NS_MAX: Final = 30_000_000_000  # timeout for one page
 QUESTIONS: Final = Bound(
     noun="history",
     unit="questions",
@@ -35,13 +35,13 @@ QUESTIONS: Final = Bound(
     beyond="further ones get 503",
     lost="refused",
 )
-COMMIT_NS_MAX: Final = 1_000_000_000  # waited for the disk to have what was accepted before the question
+COMMIT_NS_MAX: Final = 1_000_000_000  # how long a query waits for earlier values to be committed
 COMMIT_LOOK_S: Final = 0.005
-STEPS_AT_ONCE: Final = 4  # pieces read before another question gets its turn
+STEPS_AT_ONCE: Final = 4  # chunks read before switching to another query
 
 
 class HistoryService(Service[JournalSection]):
-    """Implements `HistorySource`. For the loop's thread."""
+    """Implements `HistorySource`. Use it on the event loop thread only."""
 
     def __init__(self, journal: Journal, *, clock: Clock) -> None:
         self._journal = journal
@@ -64,110 +64,113 @@ class HistoryService(Service[JournalSection]):
         return (service,)
 
     def levels(self) -> tuple[Level, ...]:
-        """Questions, and pieces of work that wait for the thread."""
+        """Return the number of running queries and the worker's queue depth."""
         return (
             QUESTIONS.at(len(self._at_work), AT_ONCE_MAX, self.refused),
             self._worker.level(AT_ONCE_MAX),
         )
 
     def wall_ns(self) -> int:
-        """Now."""
+        """Return the current wall-clock time in nanoseconds."""
         return self._clock.wall_ns()
 
     def ask(
-        self, question: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+        self, query: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
-        """See `HistorySource`."""
+        """Start a query and return a function that cancels it, or None if too many are running."""
         if len(self._at_work) >= AT_ONCE_MAX:
             self.refused += 1
             return None
         self._journal.flush()
         started_ns = self._clock.monotonic_ns()
-        asked = _Asked(RunningEpoch(self._clock.wall_ns(), self._journal.epoch), done, failed)
-        asked.deadline_ns = started_ns + ANSWER_NS_MAX
-        self._at_work.add(asked)
+        running = _Asked(RunningEpoch(self._clock.wall_ns(), self._journal.epoch), done, failed)
+        running.deadline_ns = started_ns + ANSWER_NS_MAX
+        self._at_work.add(running)
         ends = {lane: self._journal.end(lane) for lane in LANES}
 
         def begin() -> None:
-            """Once the disk has what was accepted so far: a value must not hold that was replaced already."""
+            """Start the query once all accepted values are committed, so that it does not return superseded
+            values.
+            """
             if not all(self._journal.committed(lane) >= end for lane, end in ends.items()):
-                if self._clock.monotonic_ns() - started_ns < COMMIT_NS_MAX and not asked.is_given_up:
+                if self._clock.monotonic_ns() - started_ns < COMMIT_NS_MAX and not running.is_given_up:
                     asyncio.get_running_loop().call_later(COMMIT_LOOK_S, begin)
                     return
-                asked.now = RunningEpoch(
-                    asked.now.wall_ns, 0
-                )  # the disk does not follow: only what it says is known
-            self._start(asked, question)
+                running.now = RunningEpoch(
+                    running.now.wall_ns, 0
+                )  # commits are lagging: rely only on what is on disk
+            self._start(running, query)
 
         begin()
-        return lambda: self._give_up(asked)
+        return lambda: self._give_up(running)
 
     async def start(self, section: JournalSection) -> None:
-        """Nothing is to be done before somebody asks."""
+        """Do nothing; work starts with the first query."""
 
-    async def reload(self, section: JournalSection) -> bool:  # noqa: ARG002 - whoever records goes by it
-        """As `start`."""
+    # the section is used by the recording side
+    async def reload(self, section: JournalSection) -> bool:  # noqa: ARG002
+        """Accept the new configuration, which needs no action here."""
         return True
 
     async def stop(self) -> None:
-        """As `close`."""
+        """Stop the service by calling `close`."""
         self.close()
 
     def close(self) -> None:
-        """Wait for the piece under way; nothing more is answered."""
-        for asked in self._at_work:
-            asked.is_given_up = True
+        """Cancel all queries and wait for the worker's current step to finish."""
+        for running in self._at_work:
+            running.is_given_up = True
         self._worker.close()
 
-    def _start(self, asked: _Asked, question: Question) -> None:
+    def _start(self, running: _Asked, query: Question) -> None:
         try:
-            asked.pages = self._historian.ask(question, asked.now)
+            running.pages = self._historian.ask(query, running.now)
         except HistoryError as error:
-            self._fail(asked, error)
+            self._fail(running, error)
         else:
-            self._next(asked)
+            self._next(running)
 
-    def _next(self, asked: _Asked) -> None:
+    def _next(self, running: _Asked) -> None:
         self._worker.submit(
-            asked.work,
-            done=lambda page: self._worked(asked, page),
-            failed=lambda error: self._fail(asked, error),
+            running.work,
+            done=lambda page: self._worked(running, page),
+            failed=lambda error: self._fail(running, error),
         )
 
-    def _worked(self, asked: _Asked, page: Page | None) -> None:
+    def _worked(self, running: _Asked, page: Page | None) -> None:
         self._steps += 1
-        if asked.is_given_up:
-            self._at_work.discard(asked)
+        if running.is_given_up:
+            self._at_work.discard(running)
         elif page is not None:
-            self._at_work.discard(asked)
-            asked.done(page)
-        elif self._clock.monotonic_ns() > asked.deadline_ns:
-            asked.is_given_up = True
-            self._at_work.discard(asked)
-            asked.failed(
+            self._at_work.discard(running)
+            running.done(page)
+        elif self._clock.monotonic_ns() > running.deadline_ns:
+            running.is_given_up = True
+            self._at_work.discard(running)
+            running.failed(
                 503, f"not answered within {ANSWER_NS_MAX / 1e9:g} s: ask for less time or fewer tags"
             )
         else:
-            self._next(asked)
+            self._next(running)
 
-    def _fail(self, asked: _Asked, error: BaseException) -> None:
-        self._at_work.discard(asked)
-        if asked.is_given_up:
+    def _fail(self, running: _Asked, error: BaseException) -> None:
+        self._at_work.discard(running)
+        if running.is_given_up:
             return
         if isinstance(error, HistoryError):
-            asked.failed(400, str(error))
+            running.failed(400, str(error))
         elif isinstance(error, StorageError):
-            asked.failed(500, str(error))
+            running.failed(500, str(error))
         else:
             _log.error("a question about the past failed", exc_info=error)
-            asked.failed(500, "it failed; the log of the gateway has the details")
+            running.failed(500, "it failed; the log of the gateway has the details")
 
-    def _give_up(self, asked: _Asked) -> None:
-        asked.is_given_up = True
+    def _give_up(self, running: _Asked) -> None:
+        running.is_given_up = True
 
 
 class _Asked:
-    """One question at work."""
+    """The state of one running query."""
 
     def __init__(
         self,
@@ -183,7 +186,7 @@ class _Asked:
         self.pages: Pages | None = None
 
     def work(self) -> Page | None:
-        """On the worker's thread: some pieces; the page once it is whole."""
+        """Run a few steps on the worker thread. Return the page once it is complete, otherwise None."""
         assert self.pages is not None
         for _ in range(STEPS_AT_ONCE):
             if self.is_given_up:
@@ -198,7 +201,7 @@ class _Asked:
 
 
 def history_status(stats: RetentionStats | None) -> HistoryStatus | None:
-    """In the words of the API; None where no history is kept."""
+    """Convert retention statistics for the API. Return None if history is disabled."""
     if stats is None:
         return None
     return HistoryStatus(

@@ -1,4 +1,4 @@
-"""How everything that is bounded becomes metrics."""
+"""Converts the usage of bounded queues and caches to metrics."""
 
 from __future__ import annotations
 
@@ -9,17 +9,19 @@ from gateway.core.metrics import Family, Sample
 
 
 def families_of(levels: Iterable[Level]) -> Iterator[Family]:
-    """Depth, limit and what was lost of each bound, in the order they come first."""
-    found: dict[Bound, list[Level]] = {}
+    """Yield the depth, limit and loss metrics of each bound, in order of first appearance."""
+    by_bound: dict[Bound, list[Level]] = {}
     for level in levels:
-        found.setdefault(level.bound, []).append(level)
-    for bound, group in found.items():
-        what, beyond = _sentence(bound.what), _sentence(bound.beyond)
-        yield _family(bound.depth_name, what, bound, [(one, one.depth) for one in group])
-        yield _family(bound.limit_name, f"Beyond it: {beyond}", bound, [(one, one.limit) for one in group])
+        by_bound.setdefault(level.bound, []).append(level)
+    for bound, group in by_bound.items():
+        description, beyond = _sentence(bound.what), _sentence(bound.beyond)
+        yield _family(bound.depth_name, description, bound, [(member, member.depth) for member in group])
+        yield _family(
+            bound.limit_name, f"Beyond it: {beyond}", bound, [(member, member.limit) for member in group]
+        )
         if bound.lost_name:
             text = f"{_sentence(bound.lost)} at the limit"
-            yield _family(bound.lost_name, text, bound, [(one, one.lost) for one in group])
+            yield _family(bound.lost_name, text, bound, [(member, member.lost) for member in group])
 
 
 def _family(name: str, text: str, bound: Bound, rows: list[tuple[Level, int]]) -> Family:

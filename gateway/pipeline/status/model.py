@@ -27,8 +27,8 @@ class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
     """The state of the gateway at one moment."""
 
     verdicts: tuple[Verdict, ...]  # by kind, then in the order of the configuration
-    reasons: tuple[str, ...]  # for these `/healthz` answers 503
-    warnings: tuple[str, ...]  # all other findings, each once
+    reasons: tuple[str, ...]  # findings that make `/healthz` return 503
+    warnings: tuple[str, ...]  # all other findings, without duplicates
 
 
 class HealthModel:
@@ -85,13 +85,18 @@ class HealthModel:
     def _judge(
         self, components: dict[str, Component], crashes: dict[str, list[CrashLoop]], now_ns: int
     ) -> dict[str, Verdict]:
-        known = self._trackers
-        self._trackers = {key: known.get(key) or Tracker(facts, now_ns) for key, facts in components.items()}
+        previous = self._trackers
+        self._trackers = {
+            key: previous.get(key) or Tracker(facts, now_ns) for key, facts in components.items()
+        }
         verdicts: dict[str, Verdict] = {}
         visited: set[str] = set()
 
         def is_failing(key: str) -> bool:
-            """Judge a component after its dependencies; also true if it only waits for a failed one."""
+            """Evaluate a component after its dependencies.
+
+            Return whether it is failing or waiting for a failed one.
+            """
             if key in components and key not in visited:
                 visited.add(key)
                 facts, tracker = components[key], self._trackers[key]
@@ -111,12 +116,12 @@ class _PartSample:
     """The components of one part, with the texts of its `health()` attributed to them."""
 
     def __init__(self, name: str, part: Part, *, taken: Container[str]) -> None:
-        """`taken` has the ids of other parts' components: a user may call a server "console" too."""
+        """`taken` holds the IDs of other parts' components, since names can clash (a server named "console")."""
         self.components = [
             msgspec.structs.replace(facts, name=f"{facts.name} ({name})") if facts.id in taken else facts
             for facts in part.components()
         ]
-        self.described: set[str] = set()  # components whose reported state is already in a text
+        self.described: set[str] = set()  # components whose state a message already describes
         health = part.health()
         self._prefix = "" if health.names_itself else f"{name}: "
         self.reasons = [self._prefix + text for text in health.reasons]
@@ -162,7 +167,7 @@ class _PartSample:
 
 
 def _new_findings(verdict: Verdict, *, is_described: bool) -> Iterator[str]:
-    """Yield what `/healthz` has to add about a component to the texts of its part."""
+    """Yield the `/healthz` messages about a component that its part has not already reported."""
     facts = verdict.facts
     if verdict.base_state.is_finding and not is_described:
         message = facts.message if facts.state.is_finding else ""

@@ -6,7 +6,7 @@ from importlib.metadata import PackageNotFoundError, version
 
 
 def own_version() -> str:
-    """As it was installed."""
+    """Return the installed package version, or "source" if the package is not installed."""
     try:
         return version("edge-gateway")
     except PackageNotFoundError:  # run from a source tree that was never installed

@@ -1,4 +1,4 @@
-"""The points as people see them: which changed since they looked last, which are stale, how many are good."""
+"""Point values for display: which changed since the last request, which are stale, and how many are good."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ _Seen = dict[str, tuple[Value, Quality, int]]  # point → value, quality, chang
 
 
 class PointBoard:
-    """Remembers what was shown of each point. Views of the image are taken on the loop, which is cheap."""
+    """Tracks the last displayed state of each point.
+
+    Snapshots of the image are cheap and taken on the event loop.
+    """
 
     def __init__(self, scans: Mapping[str, ScanClass], *, clock: Clock) -> None:
         self._scans = scans
@@ -25,16 +28,19 @@ class PointBoard:
         self._counter = 0
 
     def set_scans(self, scans: Mapping[str, ScanClass]) -> None:
-        """A configuration was taken over: everything counts as changed."""
+        """Apply the scan classes of a new configuration and treat all points as changed."""
         self._scans = scans
         self._seen = {}
 
     def points(self, since: int, views: Sequence[View], *, epoch: int) -> Callable[[], Points]:
-        """What makes the answer out of `views`: to be called once, by one thread at a time, in order."""
+        """Return a function that builds the response from `views`.
+
+        Call each such function once, in order, and from one thread at a time.
+        """
         seen, scans, now_ns = self._seen, self._scans, self._clock.monotonic_ns()
 
         def make() -> Points:
-            shown: list[PointView] = []
+            changed_points: list[PointView] = []
             counter = self._counter + 1
             for view in views:
                 every_ns = _every_ns(view, scans)
@@ -42,27 +48,27 @@ class PointBoard:
                     quality = _quality(reading, every_ns, now_ns)
                     changed = self._note(seen, reading, quality, counter)
                     if changed > since:
-                        shown.append(_shown(reading, quality, changed, now_ns))
-            return Points(epoch=epoch, counter=self._counter, points=shown)
+                        changed_points.append(_shown(reading, quality, changed, now_ns))
+            return Points(epoch=epoch, counter=self._counter, points=changed_points)
 
         return make
 
     def good_tags(self, views: Sequence[View]) -> Callable[[], dict[str, bool]]:
-        """Return a function, for any thread, that says of each point in `views` whether it is good."""
+        """Return a function, callable from any thread, that maps each point in `views` to whether it is good."""
         scans, now_ns = self._scans, self._clock.monotonic_ns()
 
         def make() -> dict[str, bool]:
-            found = {}
+            is_good = {}
             for view in views:
                 every_ns = _every_ns(view, scans)
                 for reading in view.readings():
-                    found[reading.point.name] = not _quality(reading, every_ns, now_ns) & LEVEL_MASK
-            return found
+                    is_good[reading.point.name] = not _quality(reading, every_ns, now_ns) & LEVEL_MASK
+            return is_good
 
         return make
 
     def counts(self, views: Iterable[View]) -> PointCounts:
-        """By level; a layout of one quality and one time costs no more than one point."""
+        """Count the points by quality level. A layout with uniform quality and time is evaluated only once."""
         now_ns = self._clock.monotonic_ns()
         good = uncertain = bad = 0
         for view in views:
@@ -98,7 +104,7 @@ def _every_ns(view: View, scans: Mapping[str, ScanClass]) -> int | None:
 
 
 def _quality(reading: Reading, every_ns: int | None, now_ns: int) -> Quality:
-    """As it was read; stale where that was long ago: storage pushed back, or the wire is overloaded."""
+    """Return a reading's quality, marked stale if it is too old (storage backpressure or an overloaded link)."""
     if every_ns is None or not reading.received_ns or is_bad(reading.quality):
         return reading.quality
     if now_ns - reading.monotonic_ns <= stale_after_ns(every_ns):

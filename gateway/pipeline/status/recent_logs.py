@@ -11,13 +11,13 @@ import msgspec
 from gateway.aio.logs import words
 
 LINES_MAX: Final = 1000
-CHARACTERS_MAX: Final = 2000  # of one line: a trace may be long
+CHARACTERS_MAX: Final = 2000  # per line; tracebacks can be long
 
 
 class LogLine(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """One line, for people."""
+    """One formatted log line."""
 
-    number: int  # counts all lines since the start
+    number: int  # sequence number since startup
     time_ms: int
     level: str
     part: str  # such as gateway.links
@@ -25,7 +25,7 @@ class LogLine(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class RecentLogs(logging.Handler):
-    """A ring: the oldest line goes."""
+    """A log handler that keeps the newest lines in a ring buffer."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -33,7 +33,7 @@ class RecentLogs(logging.Handler):
         self._count = 0
 
     def emit(self, record: logging.LogRecord) -> None:
-        """As `logging.Handler.emit`."""
+        """Add a log record to the buffer."""
         self._count += 1
         self._lines.append(
             LogLine(
@@ -46,16 +46,16 @@ class RecentLogs(logging.Handler):
         )
 
     def after(self, number: int) -> list[LogLine]:
-        """Those with a higher number, newest first."""
+        """Return the lines with a sequence number above `number`, newest first."""
         return [line for line in reversed(self._lines.copy()) if line.number > number]
 
 
 def keep_recent_logs() -> RecentLogs:
-    """From now on; the one that is there already."""
+    """Return the root logger's `RecentLogs` handler, installing one if necessary."""
     root = logging.getLogger()
     for handler in root.handlers:
         if isinstance(handler, RecentLogs):
             return handler
-    found = RecentLogs()
-    root.addHandler(found)
-    return found
+    new_handler = RecentLogs()
+    root.addHandler(new_handler)
+    return new_handler

@@ -1,4 +1,4 @@
-"""What drivers tell of themselves. One that fails at it costs its own link its figures, and no other link."""
+"""Collects status reports from drivers. A driver that fails to report affects only its own link's status."""
 
 from __future__ import annotations
 
@@ -23,28 +23,30 @@ class Reporter(Protocol):
 
 
 class Reports:
-    """Asks drivers. Each kind of fault of a link is logged once."""
+    """Queries drivers for their status. Each type of error is logged once per link."""
 
     def __init__(self) -> None:
         self._logged: set[tuple[str, str, type[Exception]]] = set()
 
-    def show(self, driver: Reporter, spec: LinkSpec, now_ns: int, shown: Callable[[LinkReport], T]) -> T:
-        """`shown(report)`. Where that or the driver raises, it gets a report that says so instead.
+    def show(self, driver: Reporter, spec: LinkSpec, now_ns: int, convert: Callable[[LinkReport], T]) -> T:
+        """Return `convert(report)`.
 
-        `now_ns`: monotonic. `shown` may raise too: a report can make its devices only when they are read.
+        If it or the driver raises, call `convert` with a report of that failure instead.
+
+        `now_ns` is monotonic. `convert` can raise because a report may build its devices lazily.
         """
         try:
-            return shown(driver.report(now_ns))
-        except Exception as error:  # noqa: BLE001 - a driver may be anybody's; it is logged whole
+            return convert(driver.report(now_ns))
+        except Exception as error:  # noqa: BLE001 - drivers may be third-party code; the traceback is logged
             self._log_once(spec, "report", error)
             reason = f"its driver fails to report: {type(error).__name__}: {error}"
-            return shown(LinkReport(state=LinkState.DOWN, address=spec.model.peer(), reason=reason))
+            return convert(LinkReport(state=LinkState.DOWN, address=spec.model.peer(), reason=reason))
 
     def levels(self, driver: Reporter, spec: LinkSpec) -> tuple[Level, ...]:
-        """What is bounded in it, with its link's name; nothing where it fails to say."""
+        """Return a driver's queue levels labelled with its link name, or an empty tuple if the driver fails."""
         try:
-            found = tuple([level.of(spec.name) for level in driver.levels()])
-            for level in found:
+            labelled = tuple([level.of(spec.name) for level in driver.levels()])
+            for level in labelled:
                 if len(level.labels) != len(level.bound.labels):
                     raise ValueError(
                         f"{level.bound.noun}: found {level.labels}, expected {level.bound.labels}"
@@ -52,11 +54,11 @@ class Reports:
         except Exception as error:  # noqa: BLE001 - as above
             self._log_once(spec, "levels", error)
             return ()
-        return found
+        return labelled
 
-    def _log_once(self, spec: LinkSpec, asked: str, error: Exception) -> None:
-        fault = spec.name, asked, type(error)
-        if fault not in self._logged:
-            self._logged.add(fault)
-            facts = {"link": spec.name, "driver": spec.driver, "asked": asked}
+    def _log_once(self, spec: LinkSpec, method: str, error: Exception) -> None:
+        key = spec.name, method, type(error)
+        if key not in self._logged:
+            self._logged.add(key)
+            facts = {"link": spec.name, "driver": spec.driver, "asked": method}
             _log.error("driver fails to tell of itself", extra=facts, exc_info=error)

@@ -1,4 +1,4 @@
-"""What a running gateway tells about itself, from memory: put together of what its parts say."""
+"""The status of a running gateway, assembled in memory from the reports of its parts."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _FIRST: Final = ("links", "uplinks", "servers", "deliveries")  # in the line for
 
 
 class _Notices(logging.Handler):
-    """The last warnings and errors, for people who look at the status and not at the log."""
+    """A log handler that keeps the latest warnings and errors for display in the status."""
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
@@ -69,12 +69,13 @@ class Status:
         site: Site,
         crashes: Callable[[], Sequence[CrashLoop]] = tuple,
     ) -> None:
-        """`parts()`: all that tell of themselves, by name: that of their field in `/v1/status`."""
+        """`parts()` returns all parts that report status, keyed by their field name in `/v1/status`."""
         self._hub = hub
         self._parts = parts
         self._clock = clock
         self._site = site
-        self.refused: tuple[str, ...] = ()  # what is wrong with the configuration on disk, since a reload
+        # errors for which the last reload rejected the configuration on disk
+        self.refused: tuple[str, ...] = ()
         self._rates = Rates()
         self._notices = _Notices()
         logging.getLogger().addHandler(self._notices)
@@ -86,7 +87,7 @@ class Status:
         self.model: Final = HealthModel(parts=self._in_order, crashes=crashes, clock=clock)
 
     def set_site(self, site: Site) -> None:
-        """A configuration was taken over."""
+        """Switch to a newly applied configuration."""
         self._site = site
         self._board.set_scans(site.scans)
 
@@ -115,24 +116,28 @@ class Status:
         return api.Liveness(ok=not reasons, reasons=reasons)
 
     def line(self) -> str:
-        """What `systemctl status` shows: links, uplinks, and what is ill."""
+        """Return the line for `systemctl status`: links, uplinks and any health findings."""
         parts, health = self._parts(), self.health()
         names = dict.fromkeys([*_FIRST, *parts])
-        said = ", ".join(filter(None, [parts[name].summary() for name in names if name in parts]))
-        ill = [*health.reasons, *health.warnings]
-        if len(ill) > LINE_FINDINGS_MAX:
-            ill[LINE_FINDINGS_MAX:] = [f"and {len(ill) - LINE_FINDINGS_MAX} more: see `gateway status`"]
+        summary = ", ".join(filter(None, [parts[name].summary() for name in names if name in parts]))
+        findings = [*health.reasons, *health.warnings]
+        if len(findings) > LINE_FINDINGS_MAX:
+            findings[LINE_FINDINGS_MAX:] = [
+                f"and {len(findings) - LINE_FINDINGS_MAX} more: see `gateway status`"
+            ]
         if self.refused:
-            ill.append(f"the configuration on disk is refused, the old one stays: {self.refused[0]}")
-        return "; ".join((said, *ill))
+            findings.append(f"the configuration on disk is refused, the old one stays: {self.refused[0]}")
+        return "; ".join((summary, *findings))
 
     def status(self) -> api.Status:
-        """Everything at a glance."""
+        """Return the response of `/v1/status`."""
         report = self.model.report()
         now_ns = self._clock.wall_ns()
         epoch, seq = self._hub.position
-        shown = {name: said for name, part in self._in_order() if (said := part.status()) is not None}
-        others = {name: said for name, said in shown.items() if name not in _FIELDS}
+        statuses = {
+            name: part_status for name, part in self._in_order() if (part_status := part.status()) is not None
+        }
+        others = {name: part_status for name, part_status in statuses.items() if name not in _FIELDS}
         return api.Status(
             gateway=self._site.name,
             site=self._site.site,
@@ -151,27 +156,31 @@ class Status:
             health=_health_of(report),
             components=tuple([_shown(verdict, self.model.sampled_ns, now_ns) for verdict in report.verdicts]),
             services=others or msgspec.UNSET,
-            **{name: said for name, said in shown.items() if name in _FIELDS},  # type: ignore[arg-type]  # of each part its own field
+            # each part fills its own field
+            **{name: part_status for name, part_status in statuses.items() if name in _FIELDS},  # type: ignore[arg-type]
         )
 
     def points(self, since: int) -> Callable[[], api.Points]:
-        """Changes are found by comparing with what was shown last: nothing is done while nobody looks."""
+        """Return a function that lists the points changed since counter `since`.
+
+        Changes are found by comparison with the last request, so there is no cost between requests.
+        """
         return self._board.points(since, self._hub.image.views(), epoch=self._hub.position[0])
 
     def good_tags(self) -> Callable[[], dict[str, bool]]:
-        """Return a function, for any thread, that says of each point whether it is good now."""
+        """Return a function, callable from any thread, that maps each point to whether it is currently good."""
         return self._board.good_tags(self._hub.image.views())
 
     def frames(self, link: str, since: int) -> api.Frames | None:
-        """What went over a link while somebody looked."""
+        """Return the frames captured on a link after `since`."""
         return self._wires.frames(link, since)
 
     def watch_frames(self, link: str, for_ns: int) -> api.Frames | None:
-        """Keep frames of a link from now on; 0 ends it."""
+        """Capture a link's frames for `for_ns` nanoseconds; 0 stops the capture."""
         return self._wires.watch(link, for_ns)
 
     def families(self) -> tuple[Family, ...]:
-        """Depth, limit and dropped of what is bounded, and what only single parts know."""
+        """Return the metrics: depth, limit and losses of each bounded queue, and each part's own metrics."""
         parts = [part for _name, part in self._in_order()]
         levels = families_of(level for part in parts for level in part.levels())
         return (*levels, *(family for part in parts for family in part.metrics()))
@@ -187,7 +196,7 @@ class Status:
 
     def _log_of(self, link: str) -> FrameLog | None:
         sources = [part for part in self._parts().values() if isinstance(part, FrameSource)]
-        return next((log for one in sources if (log := one.frames_of(link)) is not None), None)
+        return next((log for source in sources if (log := source.frames_of(link)) is not None), None)
 
 
 def _health_of(report: HealthReport) -> Health:

@@ -21,26 +21,26 @@ _WORKING: Final = frozenset({ComponentState.OK, ComponentState.DEGRADED})
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
-    """What the model concludes about a component. Times are monotonic."""
+    """The health model's assessment of a component. Times are monotonic."""
 
     facts: Component
-    base_state: ComponentState  # as reported, except that a start that fails or takes too long is down
+    base_state: ComponentState  # the reported state, but down if startup fails or times out
     base_reason: str
-    problems: tuple[str, ...]  # the component's warnings, and what the model has derived
+    problems: tuple[str, ...]  # the component's warnings plus those derived by the model
     since_ns: int  # when it was first seen in this state
     progress_ns: int | None
     is_stalled: bool = False
     needs_restart: bool = False
-    waiting_for: str = ""  # the id of the failed component that holds up its pending work
+    waiting_for: str = ""  # ID of the failed component that blocks its pending work
 
     @property
     def state(self) -> ComponentState:
-        """The resulting state."""
+        """The overall state: the base state, or degraded if an otherwise healthy component has problems."""
         return _resulting(self.base_state, self.problems)
 
     @property
     def reason(self) -> str:
-        """Everything that is wrong with the component."""
+        """A description of all the component's problems."""
         return "; ".join(filter(None, (self.base_reason, *self.problems)))
 
     @property
@@ -60,14 +60,17 @@ def _resulting(state: ComponentState, problems: Sequence[str]) -> ComponentState
 
 
 class _Backlog:
-    """Notices progress that is too slow. A large backlog that is being worked off is not a finding."""
+    """Detects a component that falls behind. A large backlog that is shrinking is not a problem."""
 
     def __init__(self) -> None:
         self._checkpoint: tuple[int, Component] | None = None
         self._is_growing = False
 
     def is_falling_behind(self, facts: Component, now_ns: int, *, is_blocked: bool) -> bool:
-        """Record a sample. Growth during an outage, or while `is_blocked` by a dependency, does not count."""
+        """Record a sample and return whether the backlog is old and growing.
+
+        Growth during an outage, or while `is_blocked` by a dependency, does not count.
+        """
         if is_blocked or not facts.pending or facts.state not in _WORKING:
             self._checkpoint, self._is_growing = None, False
         elif self._checkpoint is None:
@@ -80,14 +83,15 @@ class _Backlog:
 
 
 class Tracker:
-    """The little that must be remembered about one component between two samples."""
+    """The state of one component that is kept between health samples."""
 
     def __init__(self, facts: Component, now_ns: int) -> None:
         self.verdict: Verdict | None = None
         self._progress = facts.progress
         self._progress_ns = now_ns if facts.progress else None
-        self._waiting_ns: int | None = None  # since when it has had pending work, or has been starting
-        self._resumed_ns: int | None = None  # when it first came back from an outage without progress since
+        self._waiting_ns: int | None = None  # when it began to have pending work, or began starting
+        # time of the first recovery from an outage since its last progress
+        self._resumed_ns: int | None = None
         self._backlog: Final = _Backlog()
         self._fullness: Final = Fullness()
         self._failure: Component | None = None  # its last report of a failure, until it recovers
@@ -122,7 +126,8 @@ class Tracker:
         is_stalled = is_overdue and state in _WORKING
         if state is ComponentState.STARTING:
             if self._failure is not None and self._failure.state is ComponentState.DOWN:
-                state, reason = ComponentState.DOWN, reason or self._failure.reason  # a retry is no recovery
+                # a retry does not count as a recovery
+                state, reason = ComponentState.DOWN, reason or self._failure.reason
             elif is_overdue:
                 state, reason = (
                     ComponentState.DOWN,
@@ -134,7 +139,8 @@ class Tracker:
                 f"no progress for {duration(idle_ns / 1e9)} (pending {facts.unit}: {count(facts.pending)})"
             )
             reason = "; ".join(filter(None, (reason, stall)))
-            if state is ComponentState.OK:  # otherwise it may be the same failure, and is no second warning
+            # otherwise the stall may be the same failure; avoid a second warning
+            if state is ComponentState.OK:
                 problems.append(reason)
                 reason = ""
         if self._backlog.is_falling_behind(facts, now_ns, is_blocked=bool(waiting_for)) and not is_stalled:
@@ -160,5 +166,5 @@ class Tracker:
         )
 
     def _may_resume(self) -> bool:
-        """Return whether it gets the full time again after an outage. Flapping must not hide a stall."""
+        """Return whether the stall timer restarts after an outage. Flapping must not hide a stall."""
         return self._resumed_ns is None or (self._progress_ns or 0) > self._resumed_ns

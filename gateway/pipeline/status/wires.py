@@ -1,4 +1,4 @@
-"""Frames of links, for people who look at a running gateway."""
+"""Frame capture on links, for diagnosing a running gateway."""
 
 from __future__ import annotations
 
@@ -13,20 +13,23 @@ from gateway.pipeline.views import source as api
 
 _log = logging.getLogger("gateway.wires")
 
-READ_EVERY_NS: Final = 50_000_000  # putting frames into words takes the loop's time: not more often
+READ_EVERY_NS: Final = 50_000_000  # minimum interval: formatting frames uses event loop time
 
 
 class Wires:
-    """Has the sessions of links keep their frames, and shows them."""
+    """Starts frame capture on links and returns the captured frames."""
 
     def __init__(self, log_of: Callable[[str], FrameLog | None], *, clock: Clock) -> None:
-        """`log_of(link)`: None where there is no such link, or it has no frames to show."""
+        """`log_of(link)` returns a link's frame log, or None if the link is unknown or has none."""
         self._log_of = log_of
         self._clock = clock
-        self._next_ns = 0  # before it nobody is shown frames again
+        self._next_ns = 0  # rate limit: no frames are returned before this time
 
     def frames(self, link: str, since: int) -> api.Frames | None:
-        """Frames with a number above `since`; asked too often, none. None where there is no such link."""
+        """Return the frames numbered above `since`, or None for an unknown link.
+
+        The list is empty if requests come too often.
+        """
         log, now_ns = self._log_of(link), self._clock.monotonic_ns()
         if log is None:
             return None
@@ -37,7 +40,7 @@ class Wires:
         return self._view(link, log, now_ns, frames, missed=missed)
 
     def watch(self, link: str, for_ns: int) -> api.Frames | None:
-        """Keep frames from now on for so long; 0 ends it. The answer shows none."""
+        """Capture frames for `for_ns` nanoseconds; 0 stops the capture. The response contains no frames."""
         log, now_ns = self._log_of(link), self._clock.monotonic_ns()
         if log is None:
             return None

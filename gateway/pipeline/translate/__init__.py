@@ -1,4 +1,4 @@
-"""Turns values into topics and payloads, and payloads into commands. Pure.
+"""Converts values to topics and payloads, and payloads to commands, without I/O.
 
 Start with `translator`; `expression` evaluates expressions.
 """

@@ -1,4 +1,4 @@
-"""Numbers as bare bytes, for receivers that read nothing else: `raw` with a type."""
+"""Binary encoding of numbers for the `raw` format with a type, for receivers that accept nothing else."""
 
 from __future__ import annotations
 
@@ -24,32 +24,32 @@ NUMBERS: Final = frozenset({ValueType.BOOL, ValueType.INT, ValueType.FLOAT})
 
 
 def writer(form: str) -> Callable[[Value], bytes]:
-    """Writes an honest value of a number's point; empty where it is bad or the form cannot hold it.
+    """Return an encoder for numeric values. It yields an empty payload for a bad or unrepresentable value.
 
-    A whole number is written exactly or not at all; another one as near as the form comes to it.
+    Integers are encoded exactly or not at all; floats are rounded to the nearest representable value.
     """
-    one = FORMS[form]
-    is_whole = not form.startswith("float")
+    packer = FORMS[form]
+    is_integer = not form.startswith("float")
 
     def write(value: Value) -> bytes:
         if value is None or isinstance(value, str | bytes | list | dict):
             return RAW_BAD
         try:
-            payload = one.pack(int(value) if is_whole else value)
+            payload = packer.pack(int(value) if is_integer else value)
         except (struct.error, OverflowError):
             return RAW_BAD
-        is_exact = not (is_whole or isinstance(value, int)) or one.unpack(payload)[0] == value
+        is_exact = not (is_integer or isinstance(value, int)) or packer.unpack(payload)[0] == value
         return payload if is_exact else RAW_BAD
 
     return write
 
 
 def read(form: str, point: Point, payload: bytes) -> Value:
-    """The number that the bytes are, for `value_from_json`. Raises `Refused`."""
-    one = FORMS[form]
-    if len(payload) != one.size:
-        raise Refused(f"found {len(payload)} bytes, expected the {one.size} of {form}")
-    (number,) = one.unpack(payload)
+    """Decode a binary number for `value_from_json`. Raises `Refused`."""
+    packer = FORMS[form]
+    if len(payload) != packer.size:
+        raise Refused(f"found {len(payload)} bytes, expected the {packer.size} of {form}")
+    (number,) = packer.unpack(payload)
     if point.type is ValueType.FLOAT and form.startswith("float32"):
         return shortest_singles([number])[0]
-    return number  # type: ignore[no-any-return]  # an int or a float, as all of FORMS
+    return number  # type: ignore[no-any-return]  # every format in FORMS unpacks to an int or a float

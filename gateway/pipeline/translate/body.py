@@ -1,13 +1,14 @@
-"""Bodies of documents that maps write: objects and lists with {places} in them, compiled once, and pure.
+"""Compiles document body templates, which are objects and lists with {placeholders}, into pure functions.
 
-Whatever has places in it, and finds nothing at any of them, is left out: an object, a list, a text. So a map
-needs no conditions for what a document does not have.
+An object, list or string whose placeholders all resolve to nothing is omitted, so a map needs no conditions
+for missing data. Examples:
 
-    identifier: ["{PID-3[*] | Identifier}"]     every repetition, each as the shape `Identifier` says
-    gender: "{PID-8 | sex}"                     by a table
-    system: {$first: ["{CX.4.1 | systems?}", "{CX.4.2 | oid}"]}
+- `identifier: ["{PID-3[*] | Identifier}"]` renders every repetition with the shape `Identifier`.
+- `gender: "{PID-8 | sex}"` looks the value up in a table.
+- `system: {$first: ["{CX.4.1 | systems?}", "{CX.4.2 | oid}"]}` uses the first value present.
 
-A shape is a body of its own. Its places may be those of the piece that it is used for: `CX.4.1`, `.family`.
+A shape is a named, reusable body. Its field paths may be relative to the node it is applied to: `CX.4.1`,
+`.family`.
 """
 
 from __future__ import annotations
@@ -37,24 +38,25 @@ from gateway.pipeline.translate.body_parts import (
 from gateway.pipeline.translate.faults import nearest
 from gateway.pipeline.translate.steps import Step, Tables, compile_step, plain_text
 
-DEPTH_MAX: Final = 40  # of shapes in shapes
+DEPTH_MAX: Final = 40  # maximum nesting of shapes
 _PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
 _OPTIONAL: Final = "?"
-_NUMBER_OF: Final = "#"  # {#}: the first, second … piece of a list
+_NUMBER_OF: Final = "#"  # {#}: the 1-based index of an item in its list
 _VARIABLE: Final = "@"  # {@name}: set by an enclosing `$let`
 _ALONE: Final = ("$then", "$first", "$lines", "$words", "$uuid", "$identity", "$link", "$refuse")
 _DIRECTIVES: Final = ("$when", "$with", "$null", "$include", *_ALONE, "$later", "$let")
-_TEXTS: Final = frozenset({"$first", "$uuid", "$identity"})  # shapes whose texts are worth caching
-_BETWEEN: Final = {"$lines": "\n", "$words": " "}  # texts that become one
+# directives whose string results are worth caching
+_TEXTS: Final = frozenset({"$first", "$uuid", "$identity"})
+_BETWEEN: Final = {"$lines": "\n", "$words": " "}  # separators of the directives that join strings
 Path: TypeAlias = tuple[str | int, ...]
 
 
 class UnplacedError(ValueError):
-    """What is wrong at the place `.` of a shape: whoever uses the shape knows where that is."""
+    """An error at the field path `.` in a shape. The shape's caller adds the actual path."""
 
 
 class BodyCompiler:
-    """Compiles the bodies of one map. What is wrong is collected in `problems`."""
+    """Compiles the bodies of one map, collecting errors in `problems`."""
 
     def __init__(
         self,
@@ -66,9 +68,9 @@ class BodyCompiler:
         tables: Tables,
         conversions: Mapping[str, Conversion],
     ) -> None:
-        """`fields`: names that may stand where places do → what is made of each before all else.
+        """`fields` maps each field name allowed in placeholders to the steps applied to it first.
 
-        `constants`: the same for names that say nothing of what stands in a document.
+        `constants` does the same for names whose values do not come from the document.
         """
         self._source: Final = source
         self._fields: Final = fields
@@ -78,12 +80,12 @@ class BodyCompiler:
         self._conversions: Final = conversions
         self._compiled: Final[dict[str, CompiledPart]] = {}
         self._open: Final[list[str]] = []
-        self._includes = 0  # that are open
+        self._includes = 0  # current nesting depth of `$include`
         self._is_endless = False
         self.problems: Final[list[Problem]] = []
 
     def compile(self, body: Any, path: Path) -> CompiledPart:
-        """Any body. Raises nothing: see `problems`."""
+        """Compile a body of any type. Errors are added to `problems` instead of being raised."""
         if isinstance(body, str):
             return self._text(body, path)
         if isinstance(body, Mapping):
@@ -99,58 +101,58 @@ class BodyCompiler:
         for key in body:
             if str(key).startswith("$"):
                 self._wrong((*path, key), repr(key), self._listed(key, _DIRECTIVES))
-        parts = [(str(key), self.compile(one, (*path, key))) for key, one in body.items()]
+        parts = [(str(key), self.compile(item, (*path, key))) for key, item in body.items()]
         weight = max((part.weight for _, part in parts), default=SAME)
 
         def make(scope: Scope) -> Any:
-            found: dict[str, Any] = {}
+            result: dict[str, Any] = {}
             is_found = not weight
             for key, part in parts:
                 value = part.make(scope)
                 if value is not ABSENT:
-                    found[key] = value
+                    result[key] = value
                     is_found = is_found or part.weight == weight
-            return found if found and is_found else ABSENT
+            return result if result and is_found else ABSENT
 
         return CompiledPart(make, weight)
 
     def _list(self, body: Sequence[Any], path: Path) -> CompiledPart:
-        parts = [self.compile(one, (*path, number)) for number, one in enumerate(body)]
+        parts = [self.compile(item, (*path, number)) for number, item in enumerate(body)]
         weight = weight_of(parts)
 
         def make(scope: Scope) -> Any:
-            found: list[Any] = []
+            result: list[Any] = []
             is_found = not weight
             for part in parts:
                 value = part.make(scope)
                 if value is not ABSENT:
-                    found += value if part.is_many else [value]
+                    result += value if part.is_many else [value]
                     is_found = is_found or part.weight == weight
-            return found if found and is_found else ABSENT
+            return result if result and is_found else ABSENT
 
         return CompiledPart(make, weight)
 
     # Directives
 
     def _directive(self, body: Mapping[str, Any], path: Path) -> CompiledPart:
-        rest = {key: one for key, one in body.items() if key not in _DIRECTIVES}
+        rest = {key: item for key, item in body.items() if key not in _DIRECTIVES}
         if "$include" in body:
             return self._included(body, path)
         alone = [key for key in _ALONE if key in body]
         if len(alone) > 1 or (alone and rest):
-            found = ", ".join([*alone, *rest])
-            self._wrong(path, found, f"{alone[0]} alone")
+            actual = ", ".join([*alone, *rest])
+            self._wrong(path, actual, f"{alone[0]} alone")
             return CompiledPart(lambda _scope: ABSENT, FOUND)
         inner = self._alone(alone[0], body[alone[0]], path) if alone else self._object(rest, path)
         return self._conditional(inner, body, path)
 
     def _included(self, body: Mapping[str, Any], path: Path) -> CompiledPart:
-        """An object with what another one has, too; its own keys win.
+        """Compile an object that includes another one. Its own keys take precedence.
 
-        `$include` has the name of a shape, whose keys are taken as if they stood here, or a body of its own.
+        `$include` is either the name of a shape, whose keys are inserted in place, or an inline body.
         """
         included = body["$include"]
-        own = {key: one for key, one in body.items() if key != "$include"}
+        local_items = {key: item for key, item in body.items() if key != "$include"}
         if isinstance(included, str) and not _PLACEHOLDER.search(included):
             shape = self._shapes.get(included)
             if not isinstance(shape, Mapping):
@@ -159,37 +161,38 @@ class BodyCompiler:
                 )
                 shape = {}
             if self._is_endless or self._includes == DEPTH_MAX:
-                self._is_endless = True  # nothing more is included, or two of them would go on for years
+                # stop all includes, or two recursive ones would take exponential time
+                self._is_endless = True
                 self._wrong(("shapes", included), f"the shape {included} within itself", "another one")
                 return CompiledPart(lambda _scope: ABSENT, FOUND)
-            others = {key: one for key, one in shape.items() if key not in own}
+            others = {key: item for key, item in shape.items() if key not in local_items}
             merged: dict[str, Any] = {}
-            for key, one in body.items():
-                merged |= others if key == "$include" else {key: one}
+            for key, item in body.items():
+                merged |= others if key == "$include" else {key: item}
             self._includes += 1
-            made = self.compile(merged, path)
+            compiled_part = self.compile(merged, path)
             self._includes -= 1
-            return made
+            return compiled_part
         return self._conditional(
-            self._merged(self.compile(included, (*path, "$include")), own, path), body, path
+            self._merged(self.compile(included, (*path, "$include")), local_items, path), body, path
         )
 
-    def _merged(self, included: CompiledPart, own: Mapping[str, Any], path: Path) -> CompiledPart:
-        rest = self._object({key: one for key, one in own.items() if key not in _DIRECTIVES}, path)
+    def _merged(self, included: CompiledPart, local_items: Mapping[str, Any], path: Path) -> CompiledPart:
+        rest = self._object({key: item for key, item in local_items.items() if key not in _DIRECTIVES}, path)
 
         def make(scope: Scope) -> Any:
-            value, found = included.make(scope), rest.make(scope)
+            value, merged = included.make(scope), rest.make(scope)
             if not isinstance(value, dict):
-                return found if rest.weight else ABSENT
-            if found is ABSENT:
+                return merged if rest.weight else ABSENT
+            if merged is ABSENT:
                 return value
-            for key, one in value.items():
-                before = found.get(key, [])
-                if isinstance(one, list) and isinstance(before, list):
-                    found[key] = before + one
+            for key, item in value.items():
+                before = merged.get(key, [])
+                if isinstance(item, list) and isinstance(before, list):
+                    merged[key] = before + item
                 else:
-                    found.setdefault(key, one)
-            return found
+                    merged.setdefault(key, item)
+            return merged
 
         return CompiledPart(make, max(included.weight, rest.weight))
 
@@ -205,8 +208,8 @@ class BodyCompiler:
                 lambda scope: make(inner.make(scope), scope), POINTER if key == "$link" else FOUND
             )
         parts = [
-            self.compile(one, (*path, number))
-            for number, one in enumerate(body if isinstance(body, list) else [body])
+            self.compile(item, (*path, number))
+            for number, item in enumerate(body if isinstance(body, list) else [body])
         ]
         if key in _BETWEEN:
             return CompiledPart(lambda scope: joined(parts, scope, _BETWEEN[key]), FOUND)
@@ -221,36 +224,41 @@ class BodyCompiler:
         return CompiledPart(first, weight_of(parts))
 
     def _conditional(self, inner: CompiledPart, body: Mapping[str, Any], path: Path) -> CompiledPart:
-        """`$when`: place → texts, of which one must stand there; `$with`: places that must have something."""
+        """Wrap a part in its conditions.
+
+        `$when` maps field paths to allowed values. `$with` lists field paths that must have a value.
+        """
         if "$null" in body:
-            places = body["$null"] if isinstance(body["$null"], list) else [body["$null"]]
-            nulls = [self._nodes(str(one), (*path, "$null")) for one in places]
+            field_paths = body["$null"] if isinstance(body["$null"], list) else [body["$null"]]
+            nulls = [self._nodes(str(field_path), (*path, "$null")) for field_path in field_paths]
             inner = if_null(inner, nulls, self._source.value)
         inner = self._let(self._later(inner, body, path), body, path)
-        wanted: list[tuple[Make, Sequence[CompiledPart]]] = []
+        conditions: list[tuple[Make, Sequence[CompiledPart]]] = []
         when = body.get("$when", {})
         if not isinstance(when, Mapping):
             self._wrong((*path, "$when"), repr(when), "place → what must stand there")
             when = {}
-        for place, texts in when.items():
-            inner_path = (*path, "$when", place)
+        for field_path, texts in when.items():
+            inner_path = (*path, "$when", field_path)
             several = [
                 self.compile(text, inner_path) for text in (texts if isinstance(texts, list) else [texts])
             ]
-            wanted.append((self._place(place, inner_path), several))
+            conditions.append((self._place(field_path, inner_path), several))
         needed = body.get("$with", [])
         finds = [
-            self._place(place, (*path, "$with"))
-            for place in (needed if isinstance(needed, list) else [needed])
+            self._place(field_path, (*path, "$with"))
+            for field_path in (needed if isinstance(needed, list) else [needed])
         ]
-        if not wanted and not finds:
+        if not conditions and not finds:
             return inner
 
         def make(scope: Scope) -> Any:
-            for find, texts in wanted:
-                found = find(scope)
-                known = {plain_text(one) for one in (found if isinstance(found, list) else [found])}
-                if not any(plain_text(text.make(scope)) in known for text in texts):
+            for find, texts in conditions:
+                actual = find(scope)
+                actual_texts = {
+                    plain_text(item) for item in (actual if isinstance(actual, list) else [actual])
+                }
+                if not any(plain_text(text.make(scope)) in actual_texts for text in texts):
                     return ABSENT
             for find in finds:
                 if find(scope) is ABSENT:
@@ -275,16 +283,18 @@ class BodyCompiler:
         if not isinstance(values, Mapping):
             self._wrong(path, repr(values), "name → value")
             return inner
-        made = {f"{_VARIABLE}{name}": self.compile(one, (*path, name)).make for name, one in values.items()}
-        return with_variables(inner, made)
+        variables = {
+            f"{_VARIABLE}{name}": self.compile(item, (*path, name)).make for name, item in values.items()
+        }
+        return with_variables(inner, variables)
 
-    # Texts
+    # Strings
 
     def _text(self, text: str, path: Path) -> CompiledPart:
         named = _PLACEHOLDER.findall(text)
         if not named:
             return CompiledPart(lambda _scope: text, SAME)
-        parts = [self._placeholder(one, path) for one in named]
+        parts = [self._placeholder(placeholder, path) for placeholder in named]
         if text == f"{{{named[0]}}}":
             return parts[0]
         weight = weight_of(parts)
@@ -292,139 +302,146 @@ class BodyCompiler:
             self._wrong(path, "[*] within a text", "a place with one value, or $lines: a line for each")
         fixed = _PLACEHOLDER.split(text)[::2]
         optional = [
-            (place := one.split("|")[0].strip()).endswith(_OPTIONAL) or place in self._constants
-            for one in named
+            (field_path := placeholder.split("|")[0].strip()).endswith(_OPTIONAL)
+            or field_path in self._constants
+            for placeholder in named
         ]
 
         def make(scope: Scope) -> Any:
-            pieces = [fixed[0]]
-            for part, may_be_missing, behind in zip(parts, optional, fixed[1:], strict=True):
+            fragments = [fixed[0]]
+            for part, may_be_missing, literal in zip(parts, optional, fixed[1:], strict=True):
                 value = part.make(scope)
                 if value is ABSENT and not may_be_missing:
                     return ABSENT
-                pieces += [plain_text(value), behind]
-            return "".join(pieces)
+                fragments += [plain_text(value), literal]
+            return "".join(fragments)
 
         return CompiledPart(make, weight)
 
     def _placeholder(self, text: str, path: Path) -> CompiledPart:
-        """`PID-3[*] | Identifier`: a place, and what is made of what stands there, step by step."""
-        place, *names = [one.strip() for one in text.split("|")]
-        place = place.removesuffix(_OPTIONAL)
-        if place == _NUMBER_OF:
+        """Compile a placeholder such as `PID-3[*] | Identifier`: a field path and the steps applied to its
+        value.
+        """
+        field_path, *names = [token.strip() for token in text.split("|")]
+        field_path = field_path.removesuffix(_OPTIONAL)
+        if field_path == _NUMBER_OF:
             return CompiledPart(lambda scope: scope.number, SAME)
-        if place.startswith(_VARIABLE):
-            own = self._steps(names, path)
-            return CompiledPart(lambda scope: stepped(scope.fields.get(place, ABSENT), own, place), SAME)
-        if names and names[0] in self._shapes and place not in self._fields:
-            return self._shaped(place, names, path)
+        if field_path.startswith(_VARIABLE):
+            variable_steps = self._steps(names, path)
+            return CompiledPart(
+                lambda scope: stepped(scope.fields.get(field_path, ABSENT), variable_steps, field_path), SAME
+            )
+        if names and names[0] in self._shapes and field_path not in self._fields:
+            return self._shaped(field_path, names, path)
         steps = self._steps(names, path)
-        if place in self._fields or place in self._constants:
-            steps = [*self._fields.get(place, self._constants.get(place, ())), *steps]
-            weight = FOUND if place in self._fields else SAME
-            return CompiledPart(lambda scope: stepped(scope.fields[place], steps, place), weight)
-        find = self._nodes(place, path)
+        if field_path in self._fields or field_path in self._constants:
+            steps = [*self._fields.get(field_path, self._constants.get(field_path, ())), *steps]
+            weight = FOUND if field_path in self._fields else SAME
+            return CompiledPart(lambda scope: stepped(scope.fields[field_path], steps, field_path), weight)
+        find = self._nodes(field_path, path)
 
         def value(node: Any) -> Any:
             try:
-                found = self._source.value(node)
+                raw_value = self._source.value(node)
             except ValueError as error:
-                raise (UnplacedError(error) if place == "." else ValueError(f"{place}: {error}")) from None
-            return stepped(found, steps, place)
+                raise (
+                    UnplacedError(error) if field_path == "." else ValueError(f"{field_path}: {error}")
+                ) from None
+            return stepped(raw_value, steps, field_path)
 
         def make(scope: Scope) -> Any:
             nodes = find(scope.node)
             return value(nodes[0]) if nodes else ABSENT
 
         def make_all(scope: Scope) -> Any:
-            found = [value(node) for node in find(scope.node)]
-            return [one for one in found if one is not ABSENT] or ABSENT
+            values = [value(node) for node in find(scope.node)]
+            return [item for item in values if item is not ABSENT] or ABSENT
 
-        is_many = _is_list(place)
+        is_many = _is_list(field_path)
         return CompiledPart(make_all if is_many else make, FOUND, is_many=is_many)
 
-    def _shaped(self, place: str, names: Sequence[str], path: Path) -> CompiledPart:
-        shape, find = self._shape(names[0], path), self._nodes(place, path)
+    def _shaped(self, field_path: str, names: Sequence[str], path: Path) -> CompiledPart:
+        shape, find = self._shape(names[0], path), self._nodes(field_path, path)
         steps = self._steps(names[1:], path)
-        is_many = _is_list(place) or shape.is_many
+        is_many = _is_list(field_path) or shape.is_many
 
         def make(scope: Scope) -> Any:
-            found: list[Any] = []
+            result: list[Any] = []
             for number, node in enumerate(find(scope.node), 1):
                 try:
                     value = shape.make(scope._replace(node=node, number=number))
                 except UnplacedError as error:
-                    raise (error if place == "." else ValueError(f"{place}: {error}")) from None
+                    raise (error if field_path == "." else ValueError(f"{field_path}: {error}")) from None
                 if steps:
-                    value = stepped(value, steps, names[0] if place == "." else place)
+                    value = stepped(value, steps, names[0] if field_path == "." else field_path)
                 if value is ABSENT:
                     continue
                 if not is_many:
                     return value
-                found += value if shape.is_many else [value]
-            return found or ABSENT
+                result += value if shape.is_many else [value]
+            return result or ABSENT
 
         return CompiledPart(make, max(shape.weight, POINTER), is_many=is_many)
 
     def _shape(self, name: str, path: Path) -> CompiledPart:
-        """Compiled once; a list is spliced into the list in which it is used."""
-        known = self._compiled.get(name)
-        if known is not None:
-            return known
+        """Compile and cache a shape. A list shape is spliced into the list that uses it."""
+        cached = self._compiled.get(name)
+        if cached is not None:
+            return cached
         if name in self._open or len(self._open) == DEPTH_MAX:
             self._wrong(path, f"the shape {name} within itself", "another one")
             return CompiledPart(lambda _scope: ABSENT, FOUND)
         self._open.append(name)
         body = self._shapes[name]
-        made = self.compile(body, ("shapes", name))
+        compiled_part = self.compile(body, ("shapes", name))
         self._open.pop()
         may_be_text = isinstance(body, str) or (isinstance(body, Mapping) and body.keys() <= _TEXTS)
-        made = self._compiled[name] = CompiledPart(
-            cached_text(made.make) if may_be_text else made.make,
-            made.weight,
-            is_many=made.is_many or isinstance(body, list),
+        compiled_part = self._compiled[name] = CompiledPart(
+            cached_text(compiled_part.make) if may_be_text else compiled_part.make,
+            compiled_part.weight,
+            is_many=compiled_part.is_many or isinstance(body, list),
         )
-        return made
+        return compiled_part
 
     def _steps(self, names: Sequence[str], path: Path) -> Sequence[Step]:
         steps = []
         for name in names:
             step = compile_step(name, self._tables, self._conversions)
             if step is None:
-                known = [*self._shapes, *self._tables, *self._conversions]
-                self._wrong(path, f"no shape, table or conversion {name!r}", self._listed(name, known))
+                choices = [*self._shapes, *self._tables, *self._conversions]
+                self._wrong(path, f"no shape, table or conversion {name!r}", self._listed(name, choices))
             else:
                 steps.append(step)
         return steps
 
-    # Places
+    # Field paths
 
-    def _place(self, place: object, path: Path) -> Make:
-        if not isinstance(place, str):
-            self._wrong(path, repr(place), "a place, as a text")
+    def _place(self, field_path: object, path: Path) -> Make:
+        if not isinstance(field_path, str):
+            self._wrong(path, repr(field_path), "a place, as a text")
             return lambda _scope: ABSENT
-        return self._placeholder(place, path).make
+        return self._placeholder(field_path, path).make
 
-    def _nodes(self, place: str, path: Path) -> Callable[[Any], Sequence[Any]]:
+    def _nodes(self, field_path: str, path: Path) -> Callable[[Any], Sequence[Any]]:
         try:
-            return self._source.nodes(place)
+            return self._source.nodes(field_path)
         except ValueError as error:
-            found, expected = found_and_expected(error)
-            self._wrong(path, found, expected)
+            actual, expected = found_and_expected(error)
+            self._wrong(path, actual, expected)
             return lambda _node: ()
 
-    def _wrong(self, path: Path, found: str, expected: str) -> None:
-        problem = Problem(path, found, expected)
+    def _wrong(self, path: Path, actual: str, expected: str) -> None:
+        problem = Problem(path, actual, expected)
         if problem not in self.problems:
             self.problems.append(problem)
 
     @staticmethod
-    def _listed(name: object, known: Sequence[str] | Mapping[str, Any]) -> str:
-        return f"one of {', '.join(known)}{nearest(str(name), list(known))}"
+    def _listed(name: object, choices: Sequence[str] | Mapping[str, Any]) -> str:
+        return f"one of {', '.join(choices)}{nearest(str(name), list(choices))}"
 
 
-def _is_list(place: str) -> bool:
-    return "[*]" in place or "..]" in place
+def _is_list(field_path: str) -> bool:
+    return "[*]" in field_path or "..]" in field_path
 
 
 def _refuse(reason: Any) -> NoReturn:

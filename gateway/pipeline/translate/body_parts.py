@@ -1,4 +1,4 @@
-"""What bodies of documents are compiled to, and the texts and numbers that they make. See `body.py`."""
+"""The compiled parts of document bodies, and helpers that generate their strings and UUIDs. See `body.py`."""
 
 from __future__ import annotations
 
@@ -13,79 +13,80 @@ from gateway.pipeline.translate.time_order import is_later
 # RFC 4122, appendix C: object identifiers
 _NAMESPACE: Final = bytes.fromhex("6ba7b8129dad11d180b400c04fd430c8")
 SAME, POINTER, FOUND = range(3)
-"""What a piece of a body tells of a document: nothing, as it is always the same; which piece of it another
-one belongs to; what stands in it.
+"""Weights for how much a body part depends on the document.
 
-An object or list is written where a piece of it is there that tells as much as any piece of it can.
+SAME is constant, POINTER only refers to a node of the document, and FOUND carries its content. An object or
+list is written only if one of its highest-weight parts is present.
 """
 
 
 class Scope(NamedTuple):
-    """Where a body is made: the piece of the document, and what is known besides it."""
+    """The context in which a body is rendered: the current document node and the available fields."""
 
     node: Any
     fields: Mapping[str, Leaf | Absent]
-    digest: str  # of the document
-    numbered: dict[str, dict[Any, int]]  # text of an `$identity` → the pieces that have it, in this document
-    number: int = 1  # of the piece among those of its list
+    digest: str  # hash of the document
+    numbered: dict[str, dict[Any, int]]  # `$identity` text → the nodes in this document that have it
+    number: int = 1  # 1-based index of the node in its list
     texts: dict[tuple[Any, ...], tuple[Any, Any]] | None = None  # cache of `cached_text`, for this document
 
 
 Make: TypeAlias = Callable[[Scope], Any]
-"""What is written; `ABSENT` where it is left out."""
+"""A function that renders a body part, returning `ABSENT` to omit it."""
 
 
 class CompiledPart(NamedTuple):
-    """One piece of a body, compiled."""
+    """One compiled part of a body."""
 
     make: Make
-    weight: int  # how much it tells of the document: SAME, POINTER or FOUND
-    is_many: bool = False  # what it makes is a list whose items belong to the list around it
+    weight: int  # dependence on the document: SAME, POINTER or FOUND
+    is_many: bool = False  # renders a list whose items are spliced into the enclosing list
 
 
-def stepped(value: Leaf | Absent, steps: Sequence[Step], place: str) -> Any:
-    """What the steps make of it. Raises ValueError, which names the place."""
-    found: Any = ABSENT if value is None or value == "" else value
+def stepped(value: Leaf | Absent, steps: Sequence[Step], field_path: str) -> Any:
+    """Apply conversion steps to a value. Raises ValueError prefixed with the field path."""
+    result: Any = ABSENT if value is None or value == "" else value
     for step in steps:
-        if found is ABSENT:
+        if result is ABSENT:
             return ABSENT
         try:
-            found = step(found)
+            result = step(result)
         except ValueError as error:
-            raise ValueError(f"{place}: {error}") from None
-    return found
+            raise ValueError(f"{field_path}: {error}") from None
+    return result
 
 
 def _uuid(text: Any, _scope: Scope) -> Any:
-    """The same text has the same number, in every gateway."""
+    """Return a UUID derived from the text alone, which is the same on every gateway."""
     return ABSENT if text is ABSENT else _urn(plain_text(text))
 
 
 def _identity(text: Any, scope: Scope) -> Any:
-    """The same for a piece of a document: a second piece with the same text gets another number."""
+    """Like `_uuid`, but a second node with the same text in a document gets a different UUID."""
     if text is ABSENT:
         return ABSENT
     text = plain_text(text)
-    pieces = scope.numbered.setdefault(text, {})
-    place = pieces.setdefault(_key_of(scope.node), len(pieces))
-    return _urn(f"{text} {place + 1}" if place else text)
+    nodes = scope.numbered.setdefault(text, {})
+    index = nodes.setdefault(_key_of(scope.node), len(nodes))
+    return _urn(f"{text} {index + 1}" if index else text)
 
 
 def _key_of(node: Any) -> tuple[Any, ...]:
-    return tuple([one if type(one) is str or type(one) is int else id(one) for one in node])
+    return tuple([item if type(item) is str or type(item) is int else id(item) for item in node])
 
 
 def cached_text(make: Make) -> Make:
-    """Compute a shape's text once for each piece of a document. Identifiers use the same texts many times."""
+    """Cache a shape's string result per document node. Identifiers use the same strings many times."""
 
     def cached(scope: Scope) -> Any:
         if scope.texts is None:
             return make(scope)
         key = make, scope.number, _key_of(scope.node)
-        if (known := scope.texts.get(key)) is not None:
-            return known[0]
+        if (entry := scope.texts.get(key)) is not None:
+            return entry[0]
         value = make(scope)
-        if value is ABSENT or isinstance(value, str):  # objects and lists may be modified by their users
+        # objects and lists are not cached, since callers may modify them
+        if value is ABSENT or isinstance(value, str):
             scope.texts[key] = value, scope.node  # the node keeps the ids in the key valid
         return value
 
@@ -93,16 +94,16 @@ def cached_text(make: Make) -> Make:
 
 
 def _link(text: Any, scope: Scope) -> Any:
-    """A number that only this document has."""
+    """Return a UUID derived from the text and the document's digest, so unique to this document."""
     return ABSENT if text is ABSENT else _urn(f"{scope.digest} {text}")
 
 
 NUMBERS: Final = {"$uuid": _uuid, "$identity": _identity, "$link": _link}
-"""(text, scope) → a UUID as an address."""
+"""The UUID directives. Each maps (text, scope) to a UUID URN."""
 
 
 def _urn(text: str) -> str:
-    """RFC 4122, version 5."""
+    """Return the URN of the version 5 UUID (RFC 4122) for a text."""
     digest = bytearray(hashlib.sha1(_NAMESPACE + text.encode(), usedforsecurity=False).digest()[:16])
     digest[6] = digest[6] & 0x0F | 0x50
     digest[8] = digest[8] & 0x3F | 0x80
@@ -111,14 +112,14 @@ def _urn(text: str) -> str:
 
 
 def weight_of(parts: Sequence[CompiledPart]) -> int:
-    """Of what consists of them."""
+    """Return the weight of a composite part: the highest weight among `parts`."""
     return max((part.weight for part in parts), default=SAME)
 
 
 def if_null(
     part: CompiledPart, finds: Sequence[Callable[[Any], Sequence[Any]]], value: Callable[[Any], Any]
 ) -> CompiledPart:
-    """Return a part that is written only if one of the places has an explicit null."""
+    """Return a part that is written only if one of the field paths has an explicit null."""
 
     def make(scope: Scope) -> Any:
         for find in finds:
@@ -151,10 +152,10 @@ def with_variables(part: CompiledPart, variables: Mapping[str, Make]) -> Compile
 
 
 def joined(parts: Sequence[CompiledPart], scope: Scope, between: str) -> Any:
-    """One text of several."""
-    found: list[str] = []
+    """Render the parts and join their texts with `between`. Return `ABSENT` if all are absent."""
+    texts: list[str] = []
     for part in parts:
         value = part.make(scope)
         if value is not ABSENT:
-            found += map(plain_text, value if part.is_many else [value])
-    return between.join(found) if found else ABSENT
+            texts += map(plain_text, value if part.is_many else [value])
+    return between.join(texts) if texts else ABSENT

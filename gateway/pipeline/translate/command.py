@@ -1,4 +1,4 @@
-"""Commands that come in over topics: what to subscribe to, what a message means, and how it is answered."""
+"""Commands received on topics: subscription filters, payload parsing and replies."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from gateway.pipeline.translate.payload import SENML, Format, encode, honest
 from gateway.pipeline.translate.rename import Renames, called, renamed
 from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, check_topic, names_of
 
-PAYLOAD_BYTES_MAX: Final = 65_536  # a command sets one point
+PAYLOAD_BYTES_MAX: Final = 65_536  # ample, since a command sets only one point
 ID_CHARACTERS_MAX: Final = 128
 TTL_SECONDS_MAX: Final = 86_400
 COMMAND_FORMATS: Final = (Format.RAW, *PARSERS)
 NAMES: Final = ("id", "v", "t", "ttl")
-_SEPARATORS: Final = "/:._-"  # in names of SenML, between a device and a tag
+_SEPARATORS: Final = "/:._-"  # between device and tag in a SenML name
 
 
 class CommandSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,48 +38,51 @@ class CommandSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     match: tuple[str, ...] = ("*/*",)
     topic: str
-    reply: str = ""  # "": nothing is answered
+    reply: str = ""  # reply topic; empty for no reply
     format: Format = Format.JSON
-    binary: str = ""  # of raw: one of `binary.FORMS`; "": text
+    binary: str = ""  # for `raw`: one of `binary.FORMS`, or empty for text
     where: Attributes = ()
     rename: Renames = ()
 
 
 class ParsedCommand(msgspec.Struct, frozen=True, kw_only=True):
-    """What a message asks for, before anybody judged it."""
+    """A command parsed from a message, not yet validated or authorised."""
 
     device: str
     tag: str
     value: Value
     id: str | None  # None where the issuer gave none
     issued_ns: int | None  # the issuer's wall clock
-    ttl_ns: int | None  # as the issuer asks
+    ttl_ns: int | None  # time to live requested by the issuer
     reply_topic: bytes | None
 
 
 class Refusal(msgspec.Struct, frozen=True, kw_only=True):
-    """A message that is no command, and whom to tell. `reply_topic` None: count it, answer nobody."""
+    """A rejected command message and where to reply. If `reply_topic` is None, it is only counted."""
 
     reason: str
-    target: str  # `device/tag`, or the topic where it is nobody's
+    target: str  # `device/tag`, or the topic if it matches no device
     reply_topic: bytes | None = None
     id: str | None = None
 
 
 class _Entry(msgspec.Struct, frozen=True):
     point: Point
-    device: str  # as the issuer calls it
-    tag: str  # and this
+    device: str  # device name as the issuer knows it, after renaming
+    tag: str  # tag name, likewise
     reply_topic: bytes | None
 
 
 class _Device(msgspec.Struct, frozen=True):
-    names: dict[str, str]  # what placeholders stand for, without the tag
+    names: dict[str, str]  # placeholder values, except for the tag
     tags: frozenset[str]
 
 
 class CommandMap:
-    """Every point a rule covers, by topic, which is looked up and taken apart only to say what is wrong."""
+    """Maps the command topics of one rule to points.
+
+    Topics are looked up whole, and parsed only to explain a rejection.
+    """
 
     __slots__ = ("_binary", "_devices", "_entries", "_format", "_pattern", "_reply", "filters")
 
@@ -93,7 +96,7 @@ class CommandMap:
         attributes: Collection[str],
     ) -> None:
         topic = TopicTemplate(rule.topic, attributes=attributes)
-        self.filters: Final = (topic.filter(constants),)  # what to subscribe to
+        self.filters: Final = (topic.filter(constants),)  # topic filters to subscribe to
         self._entries = entries
         self._devices = devices
         self._format = rule.format
@@ -105,13 +108,14 @@ class CommandMap:
         return len(self._entries)
 
     def topics(self) -> Iterable[tuple[bytes, str]]:
-        """Each command topic with the point it sets, to find clashes between rules."""
+        """Return each command topic with the point it sets, to detect clashes between rules."""
         return ((topic, entry.point.name) for topic, entry in self._entries.items())
 
     def backward(self, topic: bytes, payload: bytes) -> ParsedCommand | Refusal:
-        """What a message means: a bare value, or {"id", "v", "t": ms since 1970, "ttl": seconds}.
+        """Parse a command message: a bare value, or {"id", "v", "t": ms since 1970, "ttl": seconds}.
 
-        Whether the point may be written is the gatekeeper's business. Never raises, whatever the bytes.
+        The gatekeeper, not this method, checks whether the point is writable. Never raises, whatever the
+        input.
         """
         entry = self._entries.get(topic)
         if entry is None:
@@ -126,28 +130,31 @@ class CommandMap:
         )
 
     def _check_record_name(self, name: str, entry: _Entry) -> None:
-        """The topic says which point is set; a record that names another one is not obeyed."""
+        """Reject a SenML record whose name refers to a different point than the topic does."""
         tag = _end_of(name, self._devices[entry.device].tags)
         device = _end_of(name.removesuffix(entry.tag).rstrip(_SEPARATORS), self._devices)
         if tag != entry.tag or device not in {"", entry.device}:
             raise Refused(f"found a record of {shown(name)}, expected one of {entry.device}/{entry.tag}")
 
     def _nobodys(self, topic: str) -> Refusal:
-        """A topic without a point: answered where the device is ours, else another gateway may own it."""
-        found = self._pattern.fullmatch(topic)
-        parts = found.groupdict() if found else {}
+        """Reject a topic that matches no point.
+
+        Reply only if the device belongs to this gateway, since another gateway may own it.
+        """
+        match = self._pattern.fullmatch(topic)
+        parts = match.groupdict() if match else {}
         device, tag = parts.get("device", ""), parts.get("tag", "")
         owner = self._devices.get(device)
         if owner is None:
             return Refusal(reason=f"no device of this gateway has the topic {shown(topic)}", target=topic)
         reason = f"{device} has no tag {shown(tag)} that takes commands{nearest(tag, owner.tags)}"
-        answer: bytes | None = None
+        reply_to: bytes | None = None
         if self._reply is not None:
             try:
-                answer = self._reply.render({**owner.names, "tag": tag})
-            except RuleError:  # the name in the topic cannot stand in an answer
+                reply_to = self._reply.render({**owner.names, "tag": tag})
+            except RuleError:  # the tag name is not valid in a reply topic
                 reason += "; not answered, the tag cannot stand in the reply topic"
-        return Refusal(reason=reason, target=f"{device}/{tag}", reply_topic=answer)
+        return Refusal(reason=reason, target=f"{device}/{tag}", reply_topic=reply_to)
 
 
 def parse_command(
@@ -159,9 +166,9 @@ def parse_command(
     reply_topic: bytes | None = None,
     check_record: Callable[[str], None] = lambda _name: None,
 ) -> ParsedCommand | Refusal:
-    """What a payload asks of a point. Never raises, whatever the bytes.
+    """Parse a command payload for a point. Never raises, whatever the input.
 
-    `check_record(name)`: raises `Refused` where a record of SenML is about another point.
+    `check_record(name)` raises `Refused` if a SenML record refers to another point.
     """
     identity: str | None = None
     try:
@@ -174,8 +181,8 @@ def parse_command(
             else:
                 value = value_from_text(point, payload)
         else:
-            found = PARSERS[form](payload)
-            fields = found if isinstance(found, dict) else {"v": found}
+            decoded = PARSERS[form](payload)
+            fields = decoded if isinstance(decoded, dict) else {"v": decoded}
             if form in SENML and "n" in fields:
                 check_record(fields.pop("n"))
             identity = _id(fields)
@@ -190,18 +197,21 @@ def parse_command(
             ttl_ns=_ttl_ns(fields),
             reply_topic=reply_topic,
         )
-    except Refused as refused:
+    except Refused as error:
         return Refusal(
-            reason=f"{point.name}: {refused}", target=point.name, reply_topic=reply_topic, id=identity
+            reason=f"{point.name}: {error}", target=point.name, reply_topic=reply_topic, id=identity
         )
 
 
 def check_command_rule(rule: CommandSpec, *, attributes: Collection[str] = ()) -> list[Problem]:
-    """Every fault in a rule that shows without a point; `attributes` are further placeholders."""
+    """Return the problems in a rule that can be found without its points.
+
+    `attributes` are extra placeholders.
+    """
     problems = check_match(rule.match) + check_topic(rule.topic, attributes=attributes)
     if rule.format not in COMMAND_FORMATS:
-        known = ", ".join(form.value for form in COMMAND_FORMATS)
-        problems.append(Problem(("format",), f"commands in {rule.format.value}", f"one of {known}"))
+        choices = ", ".join(form.value for form in COMMAND_FORMATS)
+        problems.append(Problem(("format",), f"commands in {rule.format.value}", f"one of {choices}"))
     if rule.binary and (rule.format is not Format.RAW or rule.binary not in FORMS):
         written = f"{rule.binary!r} with {rule.format.value}"
         problems.append(Problem(("binary",), written, f"format: raw, and one of {', '.join(FORMS)}"))
@@ -210,9 +220,10 @@ def check_command_rule(rule: CommandSpec, *, attributes: Collection[str] = ()) -
             Problem(("topic",), f"{rule.topic!r} without {{tag}}", "a topic that says which tag is set")
         )
     if rule.reply:
-        found = check_topic(rule.reply, attributes=attributes)
+        reply_problems = check_topic(rule.reply, attributes=attributes)
         problems += [
-            Problem(("reply", *problem.path[1:]), problem.found, problem.expected) for problem in found
+            Problem(("reply", *problem.path[1:]), problem.found, problem.expected)
+            for problem in reply_problems
         ]
     return problems
 
@@ -220,7 +231,10 @@ def check_command_rule(rule: CommandSpec, *, attributes: Collection[str] = ()) -
 def compile_command_rule(
     rule: CommandSpec, layouts: Iterable[Layout], *, gateway: str, site: str
 ) -> CommandMap:
-    """Look up every point the rule covers, writable or not. Raises `RuleError` with every fault found."""
+    """Build the command map for all points that a rule matches, writable or not.
+
+    Raises `RuleError` with all problems found.
+    """
     layouts = tuple(layouts)
     attributes = frozenset[str]().union(*map(attribute_names, layouts))
     problems = check_command_rule(rule, attributes=attributes)
@@ -236,26 +250,30 @@ def compile_command_rule(
     devices: dict[str, _Device] = {}
     for layout in layouts:
         columns = select(layout, match)
-        wanted = tuple(range(len(layout))) if columns is None else columns
-        there = renamed(layout, wanted, rule.rename)
-        for column in wanted:
+        matched = tuple(range(len(layout))) if columns is None else columns
+        renamed_layout = renamed(layout, matched, rule.rename)
+        for column in matched:
             point = layout.points[column]
-            names = names_of(there, there.points[column], **constants)
+            names = names_of(renamed_layout, renamed_layout.points[column], **constants)
             try:
-                name, answer = topic.render(names), reply.render(names) if reply else None
+                name, reply_to = topic.render(names), reply.render(names) if reply else None
             except RuleError as error:
                 problems.extend(error.problems)
                 continue
-            known = entries.setdefault(
-                name, _Entry(point, there.device, there.points[column].tag, answer)
+            existing = entries.setdefault(
+                name, _Entry(point, renamed_layout.device, renamed_layout.points[column].tag, reply_to)
             ).point
-            if known.name != point.name:
-                found = f"{name.decode()!r} for {known.name} and for {point.name}"
-                problems.append(Problem(("topic",), found, "a topic of its own for each point"))
-        if wanted:
-            tags = frozenset(there.points[column].tag for column in wanted)
-            known_tags = devices[there.device].tags if there.device in devices else frozenset[str]()
-            devices[there.device] = _Device(names_of(there, None, **constants), tags | known_tags)
+            if existing.name != point.name:
+                actual = f"{name.decode()!r} for {existing.name} and for {point.name}"
+                problems.append(Problem(("topic",), actual, "a topic of its own for each point"))
+        if matched:
+            tags = frozenset(renamed_layout.points[column].tag for column in matched)
+            known_tags = (
+                devices[renamed_layout.device].tags if renamed_layout.device in devices else frozenset[str]()
+            )
+            devices[renamed_layout.device] = _Device(
+                names_of(renamed_layout, None, **constants), tags | known_tags
+            )
     problems += [
         Problem(
             ("reply",), f"{entry.reply_topic.decode()!r}, a command topic itself", "a topic nobody commands"
@@ -269,15 +287,18 @@ def compile_command_rule(
 
 
 def build_reply(result: CommandResult, *, now_ns: int) -> bytes:
-    """`{"id", "outcome", "reason", "v", "t"}` in this order; reason and v where there is one; t in ms."""
-    said: dict[str, Value] = {"id": result.id, "outcome": result.outcome.value}
+    """Encode a command reply as `{"id", "outcome", "reason", "v", "t"}`, in this order.
+
+    `reason` and `v` are omitted if absent, and `t` is in ms.
+    """
+    reply: dict[str, Value] = {"id": result.id, "outcome": result.outcome.value}
     if result.reason:
-        said["reason"] = result.reason
+        reply["reason"] = result.reason
     value = honest(result.value, 0)[0]
     if value is not None:
-        said["v"] = value
-    said["t"] = now_ns // 1_000_000
-    return encode(said)
+        reply["v"] = value
+    reply["t"] = now_ns // 1_000_000
+    return encode(reply)
 
 
 def _check_names(fields: Mapping[Any, Any]) -> None:
@@ -290,8 +311,8 @@ def _check_names(fields: Mapping[Any, Any]) -> None:
 
 
 def _end_of(text: str, names: Iterable[str]) -> str:
-    """The longest of the names that the text ends with, not in the middle of a word; "": none."""
-    ends = [one for one in names if text.endswith(one) and not text.removesuffix(one)[-1:].isalnum()]
+    """Return the longest name that is a suffix of `text` at a word boundary, or an empty string."""
+    ends = [name for name in names if text.endswith(name) and not text.removesuffix(name)[-1:].isalnum()]
     return max(ends, key=len, default="")
 
 
@@ -304,9 +325,9 @@ def _id(fields: Mapping[str, Any]) -> str | None:
         or not 0 < len(identity) <= ID_CHARACTERS_MAX
         or not identity.isprintable()
     ):
-        found = described(identity)
+        actual = described(identity)
         raise Refused(
-            f'found id {found}, expected printable text of 1 to {ID_CHARACTERS_MAX} characters as "id"'
+            f'found id {actual}, expected printable text of 1 to {ID_CHARACTERS_MAX} characters as "id"'
         )
     return identity
 

@@ -1,4 +1,4 @@
-"""A command's payload, read into what `command_value` judges; whatever the bytes, `Refused` at most."""
+"""Decodes command payloads for validation by `command_value`. Invalid input raises only `Refused`."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from gateway.pipeline.translate.command_value import Refused, parse_json
 from gateway.pipeline.translate.payload import Format
 from gateway.pipeline.translate.senml import read_command
 
-DEPTH_MAX: Final = 16  # of CBOR and SenML: an object with values in it needs two
-# What CBOR has for other things than values: dates, big numbers, references, patterns, addresses, sets.
+DEPTH_MAX: Final = 16  # CBOR and SenML nesting limit; an object of values needs two levels
+# CBOR tags for types that are not point values: dates, bignums, references, regexes, addresses, sets.
 _REFUSED_TAGS: Final = (
     0,
     1,
@@ -41,26 +41,26 @@ _REFUSED_TAGS: Final = (
 
 
 def parse_msgpack(payload: bytes) -> Any:
-    """One MessagePack object, whole. Raises `Refused`."""
+    """Decode exactly one MessagePack object. Raises `Refused`."""
     try:
-        found = msgspec.msgpack.decode(payload)
+        decoded = msgspec.msgpack.decode(payload)
     except (msgspec.MsgspecError, ValueError, RecursionError, TypeError) as error:
         raise Refused(f"found bytes that are not MessagePack ({error}), expected a value or a map") from None
-    if isinstance(found, dict) and len(found) != _pairs(payload):
+    if isinstance(decoded, dict) and len(decoded) != _pairs(payload):
         raise Refused("found a name twice, expected each name once")
-    return found
+    return decoded
 
 
 def parse_cbor(payload: bytes) -> Any:
-    """One CBOR data item (RFC 8949), whole, without names twice. Raises `Refused`.
+    """Decode exactly one CBOR data item (RFC 8949) without duplicate keys. Raises `Refused`.
 
-    Of the tags only decimal fractions are read (§3.4.4), as floats: nothing else is a value of a point.
+    The only supported tag is the decimal fraction (§3.4.4), which is read as a float.
     """
     import cbor2
 
     stream = BytesIO(payload)
     try:
-        found = cbor2.CBORDecoder(
+        decoded = cbor2.CBORDecoder(
             stream,
             semantic_decoders=dict.fromkeys(_REFUSED_TAGS, _refuse_tag),
             max_depth=DEPTH_MAX,
@@ -71,25 +71,25 @@ def parse_cbor(payload: bytes) -> Any:
         raise Refused(f"found bytes that are not CBOR ({error}), expected a value or a map") from None
     if stream.read(1):
         raise Refused("found bytes behind the CBOR data item, expected one item")
-    return _plain(found)
+    return _plain(decoded)
 
 
-def _plain(found: Any) -> Any:
-    if isinstance(found, Decimal):
-        return _float(found)
-    if isinstance(found, list | tuple):
-        return [_plain(one) for one in found]
-    if isinstance(found, dict):
-        return {name: _plain(one) for name, one in found.items()}
-    if found is None or isinstance(found, bool | int | float | str | bytes):
-        return found
-    raise Refused(f"found CBOR of the kind {type(found).__name__}, expected a value or a map")
+def _plain(decoded: Any) -> Any:
+    if isinstance(decoded, Decimal):
+        return _float(decoded)
+    if isinstance(decoded, list | tuple):
+        return [_plain(item) for item in decoded]
+    if isinstance(decoded, dict):
+        return {name: _plain(item) for name, item in decoded.items()}
+    if decoded is None or isinstance(decoded, bool | int | float | str | bytes):
+        return decoded
+    raise Refused(f"found CBOR of the kind {type(decoded).__name__}, expected a value or a map")
 
 
-def _float(found: Decimal) -> float:
-    if not found.is_finite() or abs(found.adjusted()) > 400:
+def _float(number: Decimal) -> float:
+    if not number.is_finite() or abs(number.adjusted()) > 400:
         raise Refused("found a decimal fraction beyond 64-bit floating point, expected a finite number")
-    return float(found)
+    return float(number)
 
 
 def _refuse_tag(_decoder: object) -> NoReturn:
@@ -97,7 +97,7 @@ def _refuse_tag(_decoder: object) -> NoReturn:
 
 
 def _pairs(payload: bytes) -> int:
-    """How many pairs the map at the start of a MessagePack object has."""
+    """Return the number of key-value pairs in the MessagePack map at the start of the payload."""
     first = payload[0]
     size = {0xDE: 2, 0xDF: 4}.get(first)
     return first & 0x0F if size is None else int.from_bytes(payload[1 : 1 + size], "big")

@@ -1,4 +1,4 @@
-"""What a command's payload says, as a value of the point it is for: exact, or refused with the reason."""
+"""Converts a command's payload to a value of the target point's type, exactly or not at all."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from gateway.core.figures import shortened
 from gateway.core.point import Point, Value, ValueType
 from gateway.pipeline.translate.faults import nearest
 
-INTEGER_MIN: Final = -(2**63)  # what a journal and a payload carry exactly, signed and unsigned
+INTEGER_MIN: Final = -(2**63)  # the range that the journal and payloads represent exactly
 INTEGER_MAX: Final = 2**64 - 1
-SHOWN_CHARACTERS_MAX: Final = 60  # of what was found, in a reason
+SHOWN_CHARACTERS_MAX: Final = 60  # maximum length of input quoted in an error message
 EXPECTED: Final = {
     ValueType.BOOL: "true or false (or 1 or 0)",
     ValueType.INT: "a whole number",
@@ -26,11 +26,11 @@ EXPECTED: Final = {
 
 
 class Refused(ValueError):
-    """The payload is not a command for the point; the text says what was found and what was expected."""
+    """The payload is not a valid command for the point. The message has the form "found X, expected Y"."""
 
 
 def parse_json(payload: bytes) -> Any:
-    """JSON as RFC 8259 has it, without NaN, doubled names or depth beyond reason. Raises `Refused`."""
+    """Parse strict JSON (RFC 8259), rejecting NaN, duplicate keys and excessive nesting. Raises `Refused`."""
     try:
         text = payload.decode()
     except UnicodeDecodeError as error:
@@ -38,9 +38,9 @@ def parse_json(payload: bytes) -> Any:
     try:
         return json.loads(text, object_pairs_hook=_object, parse_constant=_no_constant)
     except json.JSONDecodeError as error:
-        where = f"character {error.pos + 1}: {error.msg}"
+        detail = f"character {error.pos + 1}: {error.msg}"
         raise Refused(
-            f"found {shown(text)}, which is not JSON ({where}), expected a JSON value or object"
+            f"found {shown(text)}, which is not JSON ({detail}), expected a JSON value or object"
         ) from None
     except RecursionError:
         raise Refused("found JSON nested too deeply, expected a JSON value or object") from None
@@ -50,41 +50,42 @@ def parse_json(payload: bytes) -> Any:
         raise Refused(f"found a number too long to read, expected {INTEGER_MIN} to {INTEGER_MAX}") from None
 
 
-def value_from_json(point: Point, found: Any) -> Value:
-    """The value that a decoded payload means: what `publish` writes, texts of enum and flags, 0, 1 for bool.
+def value_from_json(point: Point, decoded: Any) -> Value:
+    """Convert a decoded payload to a point's value. Raises `Refused`.
 
-    Whole numbers written with a fraction of zero are whole numbers. Raises `Refused`.
+    Accepts what `publish` writes, enum and flag labels, and 0 or 1 for booleans. A number with a zero
+    fraction counts as an integer.
     """
-    if isinstance(found, str) and point.labels:
-        return _labelled(point, found)
-    if isinstance(found, str) and point.flags:
-        return _flagged(point, found)
+    if isinstance(decoded, str) and point.labels:
+        return _labelled(point, decoded)
+    if isinstance(decoded, str) and point.flags:
+        return _flagged(point, decoded)
     kind = point.type
     if kind is ValueType.STRUCTURE:
-        return _structure(found)
+        return _structure(decoded)
     if kind is ValueType.BOOL and (
-        isinstance(found, bool) or (isinstance(found, int | float) and found in (0, 1))
+        isinstance(decoded, bool) or (isinstance(decoded, int | float) and decoded in (0, 1))
     ):
-        return bool(found)
-    if kind is ValueType.STRING and isinstance(found, str):
-        return _encodable(found)
-    if kind is ValueType.BYTES and isinstance(found, bytes):
-        return found
-    if kind is ValueType.BYTES and isinstance(found, str):
+        return bool(decoded)
+    if kind is ValueType.STRING and isinstance(decoded, str):
+        return _encodable(decoded)
+    if kind is ValueType.BYTES and isinstance(decoded, bytes):
+        return decoded
+    if kind is ValueType.BYTES and isinstance(decoded, str):
         try:
-            return base64.b64decode(found, validate=True)
+            return base64.b64decode(decoded, validate=True)
         except (binascii.Error, ValueError):
-            raise Refused(f"found {shown(found)}, expected {EXPECTED[kind]}") from None
-    if isinstance(found, int | float) and found is not True and found is not False:
+            raise Refused(f"found {shown(decoded)}, expected {EXPECTED[kind]}") from None
+    if isinstance(decoded, int | float) and decoded is not True and decoded is not False:
         if kind is ValueType.INT:
-            return _whole(found)
+            return _whole(decoded)
         if kind is ValueType.FLOAT:
-            return _finite(found)
-    raise Refused(f"found {described(found)}, expected {_expected(point)}")
+            return _finite(decoded)
+    raise Refused(f"found {described(decoded)}, expected {_expected(point)}")
 
 
 def value_from_text(point: Point, payload: bytes) -> Value:
-    """The value of a point that a `raw` payload means: the text that `raw` publishes. Raises `Refused`."""
+    """Convert a `raw` payload, in the text form that `raw` publishes, to a point's value. Raises `Refused`."""
     if not payload:
         raise Refused(f"found nothing, expected {_expected(point)}")
     if point.type is ValueType.BYTES:
@@ -100,47 +101,47 @@ def value_from_text(point: Point, payload: bytes) -> Value:
     if point.type is ValueType.STRUCTURE:
         return _structure(text)
     try:
-        found = parse_json(payload)
+        decoded = parse_json(payload)
     except Refused:
-        found = None
+        decoded = None
     is_switch = point.type is ValueType.BOOL
-    is_value = isinstance(found, int | float) and isinstance(found, bool) == is_switch
-    # A label such as "2" may stand for 1: what `raw` publishes is the number, so a number is one here too.
+    is_value = isinstance(decoded, int | float) and isinstance(decoded, bool) == is_switch
+    # A label such as "2" may stand for 1. `raw` publishes numbers, so a number takes precedence over a label.
     if not is_value and any(text == label for _, label in point.labels):
         return _labelled(point, text)
-    if point.flags and not isinstance(found, int | float):
+    if point.flags and not isinstance(decoded, int | float):
         return _flagged(point, text)
-    if not isinstance(found, bool | int | float):
+    if not isinstance(decoded, bool | int | float):
         raise Refused(f"found {shown(text)}, expected {_expected(point).replace(' in quotes', '')}")
-    return value_from_json(point, found)
+    return value_from_json(point, decoded)
 
 
 def shown(text: str) -> str:
-    """A text quoted and shortened for a reason."""
+    """Return a text shortened and quoted for an error message."""
     cut = shortened(text, SHOWN_CHARACTERS_MAX)
     return ascii(cut) if any(not character.isprintable() for character in cut) else repr(cut)
 
 
-def _structure(found: Any) -> Value:
-    """An array or an object; formats without them have its JSON as a text."""
-    if isinstance(found, str):
-        found = parse_json(found.encode())
-    if not isinstance(found, list | dict):
-        raise Refused(f"found {described(found)}, expected {EXPECTED[ValueType.STRUCTURE]}")
-    return found
+def _structure(decoded: Any) -> Value:
+    """Return an array or object. Formats without structured types pass it as a JSON string."""
+    if isinstance(decoded, str):
+        decoded = parse_json(decoded.encode())
+    if not isinstance(decoded, list | dict):
+        raise Refused(f"found {described(decoded)}, expected {EXPECTED[ValueType.STRUCTURE]}")
+    return decoded
 
 
-def _whole(found: float | int) -> int:  # noqa: PYI041  # an int here is not rounded to a float
-    if isinstance(found, float) and not found.is_integer():  # nor is what is not finite
-        raise Refused(f"found {found!r}, expected {EXPECTED[ValueType.INT]}")
-    if not INTEGER_MIN <= found <= INTEGER_MAX:
-        raise Refused(f"found {shown(str(found))}, expected {INTEGER_MIN} to {INTEGER_MAX}")
-    return int(found)
+def _whole(number: float | int) -> int:  # noqa: PYI041  # an int must not be rounded to a float
+    if isinstance(number, float) and not number.is_integer():  # also rejects NaN and infinity
+        raise Refused(f"found {number!r}, expected {EXPECTED[ValueType.INT]}")
+    if not INTEGER_MIN <= number <= INTEGER_MAX:
+        raise Refused(f"found {shown(str(number))}, expected {INTEGER_MIN} to {INTEGER_MAX}")
+    return int(number)
 
 
-def _finite(found: float) -> float:
+def _finite(value: float) -> float:
     try:
-        number = float(found)
+        number = float(value)
     except OverflowError:
         number = math.inf
     if not math.isfinite(number):
@@ -161,19 +162,19 @@ def _labelled(point: Point, text: str) -> Value:
 
 
 def _flagged(point: Point, text: str) -> int:
-    """The whole number whose set bits have these texts, as `label_of` joins them; an empty text is 0."""
-    bits = [(said, bit) for bit, said in point.flags]
-    named = {said for said, _ in bits}
+    """Parse flag labels, joined as by `label_of`, into a bit mask. An empty text is 0."""
+    bits = [(label, bit) for bit, label in point.flags]
+    named = {label for label, _ in bits}
     bits += [(f"bit {bit}", bit) for bit in range(64) if f"bit {bit}" not in named]
     value, rest = 0, text
     while rest:
-        fitting = [(said, bit) for said, bit in bits if said and f"{rest}, ".startswith(f"{said}, ")]
+        fitting = [(label, bit) for label, bit in bits if label and f"{rest}, ".startswith(f"{label}, ")]
         if len(fitting) != 1:
-            why = ", which may mean several bits" if fitting else ""
-            raise Refused(f"found {shown(text)}{why}, expected {_expected(point)}")
-        [(said, bit)] = fitting
+            detail = ", which may mean several bits" if fitting else ""
+            raise Refused(f"found {shown(text)}{detail}, expected {_expected(point)}")
+        [(label, bit)] = fitting
         value |= 1 << bit
-        rest = rest[len(said) :].removeprefix(", ")
+        rest = rest[len(label) :].removeprefix(", ")
     return value
 
 
@@ -194,21 +195,21 @@ def _expected(point: Point) -> str:
     return f"one of {', '.join(repr(label) for _, label in point.labels)}, or {EXPECTED[point.type]}"
 
 
-def described(found: Any) -> str:
-    """Decoded JSON in a few words."""
-    if found is None:
+def described(decoded: Any) -> str:
+    """Return a short description of a decoded JSON value for an error message."""
+    if decoded is None:
         return "null"
-    if isinstance(found, dict):
+    if isinstance(decoded, dict):
         return "an object"
-    if isinstance(found, list):
+    if isinstance(decoded, list):
         return "a list"
-    if isinstance(found, bytes):
-        return f"{len(found)} bytes"
-    if isinstance(found, bool):
-        return "true" if found else "false"
-    if isinstance(found, str):
-        return shown(found)
-    return shown(repr(found))[1:-1]
+    if isinstance(decoded, bytes):
+        return f"{len(decoded)} bytes"
+    if isinstance(decoded, bool):
+        return "true" if decoded else "false"
+    if isinstance(decoded, str):
+        return shown(decoded)
+    return shown(repr(decoded))[1:-1]
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -220,5 +221,5 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return fields
 
 
-def _no_constant(word: str) -> NoReturn:
-    raise Refused(f"found {word}, which is not JSON, expected a number")
+def _no_constant(constant: str) -> NoReturn:
+    raise Refused(f"found {constant}, which is not JSON, expected a number")

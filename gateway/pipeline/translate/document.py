@@ -1,7 +1,8 @@
-"""Documents to messages, and to other documents: places → fields → places. Compiled once, and pure.
+"""Translates documents into messages and other documents, without I/O. Each map is compiled once.
 
-What a place is only the document's kind knows: drivers bring these (`core/document.py`). Errors name places
-and what was expected there, never what was found: documents are about people.
+Fields are read from field paths in the source and written to field paths in the output. The path syntax
+depends on the document kind, which drivers provide (`core/document.py`). Errors give the path and what was
+expected, never the actual content, because documents contain personal data.
 """
 
 from __future__ import annotations
@@ -38,18 +39,18 @@ from gateway.pipeline.translate.payload import rfc3339
 from gateway.pipeline.translate.steps import plain_text
 from gateway.pipeline.translate.topic import TopicTemplate, check_topic
 
-# Limit (Documents): Messages that a map makes of one document.
+# Limit (Documents): Messages that a map produces from one document.
 # Beyond: The map fails for this document.
-MESSAGES_MAX: Final = 10_000  # out of one document
-OURS: Final = ("gateway", "site")  # what {…} may name besides fields
-RECEIVED: Final = "received"  # and, outside of topics, when the document came
+MESSAGES_MAX: Final = 10_000  # per document
+OURS: Final = ("gateway", "site")  # placeholders available in addition to fields
+RECEIVED: Final = "received"  # placeholder for the time of receipt; not available in topics
 _PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
-_NO_SCOPE: Final = Scope(None, {}, "", {})  # for the fields of `any`, which need none
+_NO_SCOPE: Final = Scope(None, {}, "", {})  # for the fields in `any`, which need no scope
 Path: TypeAlias = tuple[str | int, ...]
 
 
 class WrittenMessage(NamedTuple):
-    """One message out of a document."""
+    """One message produced from a document."""
 
     topic: bytes
     document: Document
@@ -58,12 +59,12 @@ class WrittenMessage(NamedTuple):
 class _Output(NamedTuple):
     topic: TopicTemplate
     type: str
-    write: Callable[[Scope], bytes | None]  # None: there is nothing to be written
+    write: Callable[[Scope], bytes | None]  # returns None if there is nothing to write
     needs_nodes: bool
 
 
 class DocumentTranslator:
-    """One map, compiled."""
+    """A compiled document map."""
 
     def __init__(
         self,
@@ -93,11 +94,12 @@ class DocumentTranslator:
     def forward(
         self, document: Document, zone: SourceZone = NO_ZONE, *, needs_topic: bool = True
     ) -> list[WrittenMessage]:
-        """The messages, in order; none where the map is not for such a document.
+        """Translate a document into messages, in order. Return none if the map does not apply to it.
 
-        `zone` applies to times for which the document gives none. Only brokers need a topic: without
+        `zone` applies to times for which the document gives no time zone. Only brokers need a topic: without
         `needs_topic`, a topic that cannot be rendered is empty instead of an error.
-        Raises ValueError, for people, with nothing of the document in it.
+
+        Raises ValueError with a user-facing message that contains no document content.
         """
         if document.data is None or document.size_bytes > self.bytes_max:
             raise DocumentTooLarge(
@@ -108,25 +110,28 @@ class DocumentTranslator:
         nodes: Sequence[Any] = [None] * len(parts)
         if self._needs_nodes and isinstance(self.kind, NodeKind):
             nodes = self.kind.nodes_of(document.data, self.spec.each)
-        meant = [(part, node) for part, node in zip(parts, nodes, strict=True) if self._is_for(part)]
-        if len(meant) * len(self._outputs) > MESSAGES_MAX:
+        matching = [(part, node) for part, node in zip(parts, nodes, strict=True) if self._is_for(part)]
+        if len(matching) * len(self._outputs) > MESSAGES_MAX:
             raise ValueError(
-                f"found {len(meant)} parts, expected {MESSAGES_MAX // len(self._outputs)} at most"
+                f"found {len(matching)} parts, expected {MESSAGES_MAX // len(self._outputs)} at most"
             )
         received = rfc3339(document.received_ns) if document.received_ns else None
-        known = {**self._names, RECEIVED: received or ABSENT}
-        header = plain_text(self._find_zone(meant[0][0])) if self._find_zone and meant else ""
+        constants = {**self._names, RECEIVED: received or ABSENT}
+        header = plain_text(self._find_zone(matching[0][0])) if self._find_zone and matching else ""
         with default_zone(header, zone):
-            scopes = [self._read(part, node, known, document.digest) for part, node in meant]
-            made = (
+            scopes = [self._read(part, node, constants, document.digest) for part, node in matching]
+            messages = (
                 self._written(output, scope, needs_topic=needs_topic)
                 for scope in scopes
                 for output in self._outputs
             )
-            return [one for one in made if one is not None]
+            return [message for message in messages if message is not None]
 
     def check_size(self, document: Document, load: Callable[[int], bytes]) -> None:
-        """Raise `DocumentTooLarge` if the document exceeds a limit of maps. `load(0)` returns its bytes."""
+        """Raise `DocumentTooLarge` if the document exceeds a size limit for maps.
+
+        `load(0)` returns its bytes.
+        """
         kind: object = self.kind
         if isinstance(kind, HeadedKind):
             return
@@ -139,10 +144,13 @@ class DocumentTranslator:
         except DocumentTooLarge:
             raise
         except ValueError:
-            return  # not a matter of size: `forward` reports it
+            return  # not a size error: `forward` reports it
 
     def _without_attachments(self, data: bytes) -> bytes:
-        """Shorten a large document. Raises `DocumentTooLarge` if it is not large because of attachments."""
+        """Strip the attachments from an oversized document.
+
+        Raises `DocumentTooLarge` if it is still too large.
+        """
         if len(data) <= DOCUMENT_BYTES_MAX or self._attaching is None:
             return data
         data = self._attaching.without_attachments(data)
@@ -153,17 +161,19 @@ class DocumentTranslator:
         return data
 
     def takes(self, data: bytes) -> bool:
-        """Whether it is for a document with these bytes. Raises `ValueError` where they cannot be read."""
+        """Return whether the map applies to a document. Raises `ValueError` if it cannot be parsed."""
         return any(map(self._is_for, self.kind.parts(data, self.spec.each)))
 
     def _is_for(self, part: Any) -> bool:
         if not holds(self._when, part, {}):
             return False
-        wanted = [field for field in self._fields if field.spec.name in self.spec.one_of]
-        return not wanted or any(field.read(part, _NO_SCOPE, {}) not in {ABSENT, None} for field in wanted)
+        any_fields = [field for field in self._fields if field.spec.name in self.spec.one_of]
+        return not any_fields or any(
+            field.read(part, _NO_SCOPE, {}) not in {ABSENT, None} for field in any_fields
+        )
 
-    def _read(self, part: Any, node: Any, known: Mapping[str, Leaf | Absent], digest: str) -> Scope:
-        fields = dict(known)
+    def _read(self, part: Any, node: Any, constants: Mapping[str, Leaf | Absent], digest: str) -> Scope:
+        fields = dict(constants)
         scope = Scope(node, fields, digest, {}, texts={})
         texts: dict[str, str] = {}
         for field in self._fields:
@@ -175,16 +185,16 @@ class DocumentTranslator:
     def _patient(
         self, device: str, time: str, fields: Mapping[str, Leaf | Absent]
     ) -> dict[str, Leaf | Absent]:
-        """Of whom the values are."""
+        """Return the fields of the patient to whom the device was assigned at the given time."""
         moment = _moment(fields[time])
         if moment is None or not isinstance(name := fields[device], str):
             raise ValueError(f"{time}, {device}: expected a time with its zone, and the name of a device")
-        found = None if self._patients is None else self._patients.patient_of(name, moment)
-        if found is None and not self.spec.needs_patient:
+        patient = None if self._patients is None else self._patients.patient_of(name, moment)
+        if patient is None and not self.spec.needs_patient:
             return dict.fromkeys(PATIENT_FIELDS, ABSENT)
-        if found is None:
+        if patient is None:
             raise ValueError("patient: expected somebody to whom the device was assigned at that time")
-        return {field: getattr(found, attribute) or ABSENT for field, attribute in PATIENT_FIELDS.items()}
+        return {field: getattr(patient, attribute) or ABSENT for field, attribute in PATIENT_FIELDS.items()}
 
     @staticmethod
     def _written(output: _Output, scope: Scope, *, needs_topic: bool) -> WrittenMessage | None:
@@ -192,10 +202,10 @@ class DocumentTranslator:
         if data is None:
             return None
         named = {name: plain_text(value) for name, value in scope.fields.items() if value is not ABSENT}
-        named["site"] = named["site"] or "site"  # nobody has to name one
+        named["site"] = named["site"] or "site"  # the site name is optional
         try:
             topic = output.topic.render(named)
-        except RuleError:  # which would show what the document says
+        except RuleError:  # its message would reveal document content
             if not needs_topic:
                 return WrittenMessage(b"", Document.of(output.type, data))
             listed = ", ".join(name for name in output.topic.names if name not in OURS)
@@ -212,7 +222,7 @@ def compile_document_map(
     site: str,
     patients: AssignedPatients | None = None,
 ) -> DocumentTranslator:
-    """Understand every place once. Raises `RuleError` with every fault."""
+    """Compile a document map, parsing each field path once. Raises `RuleError` with all problems."""
     problems: list[Problem] = []
     kind = _kind(spec.type, kinds, ("type",), problems)
     fields: list[CompiledField] = []
@@ -220,18 +230,22 @@ def compile_document_map(
     if kind is not None:
         _check(problems, ("when",), lambda: conditions(spec.when, kind))
         fields = compile_fields(spec, kind, (*OURS, RECEIVED), problems)
-    known = {field.name: field.form for field in spec.fields}
+    field_forms = {field.name: field.form for field in spec.fields}
     problems += [
-        Problem(("any", number), f"no field {name!r}", f"one of {', '.join(known)}{nearest(name, known)}")
+        Problem(
+            ("any", number),
+            f"no field {name!r}",
+            f"one of {', '.join(field_forms)}{nearest(name, field_forms)}",
+        )
         for number, name in enumerate(spec.one_of)
-        if name not in known
+        if name not in field_forms
     ]
     if spec.patient is not None:
-        problems += _unfit_patient(spec.patient, known)
+        problems += _unfit_patient(spec.patient, field_forms)
     more = () if spec.patient is None else tuple(PATIENT_FIELDS)
     for number, output in enumerate(spec.outputs):
-        made_output = _compile_output(output, ("write", number), spec, more, kinds, problems)
-        outputs += [made_output] if made_output is not None else []
+        compiled_output = _compile_output(output, ("write", number), spec, more, kinds, problems)
+        outputs += [compiled_output] if compiled_output is not None else []
     if problems or kind is None:
         raise RuleError(problems)
     return DocumentTranslator(
@@ -239,13 +253,15 @@ def compile_document_map(
     )
 
 
-def _unfit_patient(named: tuple[str, str], known: Mapping[str, Form]) -> Iterable[Problem]:
+def _unfit_patient(named: tuple[str, str], field_forms: Mapping[str, Form]) -> Iterable[Problem]:
     for key, name in zip(("device", "time"), named, strict=True):
-        if name not in known:
+        if name not in field_forms:
             yield Problem(
-                ("patient", key), f"no field {name!r}", f"one of {', '.join(known)}{nearest(name, known)}"
+                ("patient", key),
+                f"no field {name!r}",
+                f"one of {', '.join(field_forms)}{nearest(name, field_forms)}",
             )
-    if known.get(named[1], Form.TIME) is not Form.TIME:
+    if field_forms.get(named[1], Form.TIME) is not Form.TIME:
         yield Problem(("patient", "time"), f"the field {named[1]}, which is no time", "a field with as: time")
 
 
@@ -259,36 +275,41 @@ def _compile_output(
 ) -> _Output | None:
     fields = spec.fields
     names = [field.name for field in fields]
-    found = check_topic(output.topic, attributes=names)  # no topic says who somebody is
-    problems += [Problem((*path, *one.path), one.found, one.expected) for one in found]
+    topic_problems = check_topic(output.topic, attributes=names)  # patient fields are not allowed in topics
+    problems += [
+        Problem((*path, *problem.path), problem.found, problem.expected) for problem in topic_problems
+    ]
     if output.body is not None:
         return _compile_body(output, path, spec, [*names, *more], kinds, problems)
     sets = output.sets or tuple(SetSpec(at=name, text=f"{{{name}}}") for name in names)
     names += more
-    for one in sets:
-        for name in (*_needed(one), *([one.needs] if one.needs else ())):
+    for assignment in sets:
+        for name in (*_needed(assignment), *([assignment.needs] if assignment.needs else ())):
             if name not in names and name not in {*OURS, RECEIVED}:
                 expected = f"one of {', '.join(names)}{nearest(name, names)}"
-                problems.append(Problem((*path, "set", one.at), f"no field {name!r}", expected))
+                problems.append(Problem((*path, "set", assignment.at), f"no field {name!r}", expected))
     kind = _kind(output.type, kinds, (*path, "type"), problems)
-    if kind is None or found:
+    if kind is None or topic_problems:
         return None
-    places: dict[str, list[tuple[SetSpec, DocumentKind | None]]] = {}
-    times = {f"{{{name}}}" for name in (RECEIVED, *(one.name for one in fields if one.form is Form.TIME))}
-    for one in sets:
-        places.setdefault(one.at, []).append((one, kind if one.text in times else None))
-    write = _check(problems, (*path, "set"), lambda: kind.write(list(places)))
+    targets: dict[str, list[tuple[SetSpec, DocumentKind | None]]] = {}
+    times = {
+        f"{{{name}}}" for name in (RECEIVED, *(field.name for field in fields if field.form is Form.TIME))
+    }
+    for assignment in sets:
+        targets.setdefault(assignment.at, []).append((assignment, kind if assignment.text in times else None))
+    write = _check(problems, (*path, "set"), lambda: kind.write(list(targets)))
     topic = TopicTemplate(output.topic, attributes=[field.name for field in fields])
     return (
-        None if write is None else _Output(topic, output.type, _filler(list(places.values()), write), False)
+        None if write is None else _Output(topic, output.type, _filler(list(targets.values()), write), False)
     )
 
 
 def _filler(
-    places: Sequence[Sequence[tuple[SetSpec, DocumentKind | None]]],  # the kind for a time, which it writes
+    # the kind is set for times, which it formats
+    targets: Sequence[Sequence[tuple[SetSpec, DocumentKind | None]]],
     write: Callable[[Sequence[Leaf | Absent]], bytes],
 ) -> Callable[[Scope], bytes]:
-    return lambda scope: write([_first(place, scope.fields) for place in places])
+    return lambda scope: write([_first(candidates, scope.fields) for candidates in targets])
 
 
 def _compile_body(
@@ -331,22 +352,22 @@ def _check(problems: list[Problem], path: Path, make: Any) -> Any:
     try:
         return make()
     except ValueError as error:
-        found, expected = found_and_expected(error)
-        problems.append(Problem(path, found, expected))
+        actual, expected = found_and_expected(error)
+        problems.append(Problem(path, actual, expected))
         return None
 
 
 def _moment(text: Leaf | Absent) -> int | None:
-    """Nanoseconds since 1970; None where it is no time with a zone."""
+    """Parse an ISO 8601 time into nanoseconds since 1970. Return None if it is invalid or has no time zone."""
     try:
-        found = datetime.fromisoformat(str(text))
+        parsed = datetime.fromisoformat(str(text))
     except ValueError:
         return None
-    return None if found.tzinfo is None else round(found.timestamp() * 1000) * 1_000_000
+    return None if parsed.tzinfo is None else round(parsed.timestamp() * 1000) * 1_000_000
 
 
-def _needed(one: SetSpec) -> Sequence[str]:
-    return _placeholders(one.text) if isinstance(one.text, str) else ()
+def _needed(assignment: SetSpec) -> Sequence[str]:
+    return _placeholders(assignment.text) if isinstance(assignment.text, str) else ()
 
 
 @lru_cache(maxsize=1024)
@@ -355,23 +376,28 @@ def _placeholders(text: str) -> tuple[str, ...]:
 
 
 def _first(
-    place: Sequence[tuple[SetSpec, DocumentKind | None]], fields: Mapping[str, Leaf | Absent]
+    candidates: Sequence[tuple[SetSpec, DocumentKind | None]], fields: Mapping[str, Leaf | Absent]
 ) -> Leaf | Absent:
-    made = (_filled(one, fields, times) for one, times in place)
-    return next((value for value in made if value is not ABSENT), ABSENT)
+    values = (_filled(assignment, fields, times) for assignment, times in candidates)
+    return next((value for value in values if value is not ABSENT), ABSENT)
 
 
-def _filled(one: SetSpec, fields: Mapping[str, Leaf | Absent], times: DocumentKind | None) -> Leaf | Absent:
-    """A field alone keeps its type; among other text it is text. What lacks a field is left out."""
-    needed = _needed(one)
+def _filled(
+    assignment: SetSpec, fields: Mapping[str, Leaf | Absent], times: DocumentKind | None
+) -> Leaf | Absent:
+    """Fill in an assignment's placeholders, or return `ABSENT` if a required field is missing.
+
+    A lone placeholder keeps the field's type; otherwise the result is a string.
+    """
+    needed = _needed(assignment)
     for name in needed:
         if fields[name] is ABSENT or (fields[name] is None and len(needed) > 1):
             return ABSENT
-    if one.needs and fields[one.needs] in {ABSENT, None}:
+    if assignment.needs and fields[assignment.needs] in {ABSENT, None}:
         return ABSENT
-    if not isinstance(one.text, str):
-        return one.text
-    if needed and one.text == f"{{{needed[0]}}}":
+    if not isinstance(assignment.text, str):
+        return assignment.text
+    if needed and assignment.text == f"{{{needed[0]}}}":
         value = fields[needed[0]]
         return times.time_to(value) if times is not None and isinstance(value, str) else value
-    return _PLACEHOLDER.sub(lambda match: plain_text(fields[match[1]]), one.text)
+    return _PLACEHOLDER.sub(lambda match: plain_text(fields[match[1]]), assignment.text)

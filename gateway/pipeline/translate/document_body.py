@@ -1,4 +1,4 @@
-"""Bodies of maps between two types of documents. See `body.py`."""
+"""Compiles the bodies of maps that convert one document type to another. See `body.py`."""
 
 from __future__ import annotations
 
@@ -25,14 +25,15 @@ def compile_body(
     constants: Mapping[str, bool],
     problems: list[Problem],
 ) -> Callable[[Scope], bytes | None] | None:
-    """What makes a document of each part of another; None where something is wrong: see `problems`.
+    """Compile a body into a function that renders a target document from a part of the source.
 
-    `shared`: shapes and tables. `fields`, `constants`: name → whether it is a time, in ISO 8601. What is
-    returned gives None where there is nothing to be written.
+    Return None if errors were added to `problems`. `shared` holds the shapes and tables. `fields` and
+    `constants` map each name to whether it is an ISO 8601 time. The function returns None if there is nothing
+    to write.
     """
     if not isinstance(source, NodeKind) or not isinstance(target, BodyKind):
-        found = "a body between types of documents that have none"
-        problems.append(Problem(path, found, "set: {PLACE: TEXT}"))
+        actual = "a body between types of documents that have none"
+        problems.append(Problem(path, actual, "set: {PLACE: TEXT}"))
         return None
     compiler = BodyCompiler(
         source,
@@ -42,17 +43,17 @@ def compile_body(
         tables=shared[1],
         conversions=_conversions(source, target),
     )
-    made = compiler.compile(body, path)
+    compiled_part = compiler.compile(body, path)
     problems += compiler.problems
     try:
         write = target.write_body(body)
     except ValueError as error:
-        found, expected = found_and_expected(error)
-        problems.append(Problem(path, found, expected))
+        actual, expected = found_and_expected(error)
+        problems.append(Problem(path, actual, expected))
         return None
 
     def fill(scope: Scope) -> bytes | None:
-        body = made.make(scope)
+        body = compiled_part.make(scope)
         return None if body is ABSENT else write(body)
 
     return None if compiler.problems else fill
@@ -80,22 +81,31 @@ def compile_field_body(
         tables=shared[1],
         conversions=_conversions(source, JSON_KIND),
     )
-    made = compiler.compile(body, path)
+    compiled_part = compiler.compile(body, path)
     problems += compiler.problems
-    return None if compiler.problems else made.make
+    return None if compiler.problems else compiled_part.make
 
 
 def _conversions(source: DocumentKind, target: DocumentKind) -> Mapping[str, Conversion]:
-    """What bodies may make of a text; times as the source has them, written as the target has them."""
-    own = [dict(kind.conversions) for kind in (source, target) if isinstance(kind, ConvertingKind)]
+    """Return the conversions available in bodies.
+
+    Times are parsed in the source format and written in the target's.
+    """
+    kind_conversions = [
+        dict(kind.conversions) for kind in (source, target) if isinstance(kind, ConvertingKind)
+    ]
     times: dict[str, Conversion] = {
         "time": lambda text: target.time_to(with_zone(source.time_from(text))),
         "date": lambda text: target.time_to(source.time_from(text)[:10]),
     }
     times = {name: _unless_zeros(convert) for name, convert in times.items()}
-    return {**CONVERSIONS, **times, **{name: one for several in own for name, one in several.items()}}
+    return {
+        **CONVERSIONS,
+        **times,
+        **{name: convert for several in kind_conversions for name, convert in several.items()},
+    }
 
 
 def _unless_zeros(convert: Conversion) -> Conversion:
-    """Treat a time of zeros as an empty field."""
+    """Wrap a conversion so that an all-zero time counts as an empty field."""
     return lambda text: ABSENT if ZERO_TIME.fullmatch(text) else convert(text)

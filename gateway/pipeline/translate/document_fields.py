@@ -1,4 +1,4 @@
-"""The fields of a map for documents: how each is found in a part, and the conditions on it."""
+"""The fields of a document map: how each is read from a document part, and under which conditions."""
 
 from __future__ import annotations
 
@@ -24,32 +24,35 @@ class Condition(NamedTuple):
 
 
 def conditions(when: Iterable[tuple[str, tuple[str, ...]]], kind: DocumentKind) -> list[Condition]:
-    """Compile a `when`. Raises ValueError for a wrong place."""
+    """Compile a `when`. Raises ValueError for an invalid field path."""
     return [Condition(at, kind.select(at), _wanted(texts)) for at, texts in when]
 
 
 def _wanted(texts: Sequence[str]) -> Callable[[str], bool]:
-    """`good*`: what begins so. `*` alone is itself: laboratories flag results with it."""
+    """Return a predicate that matches any of the texts. A trailing `*`, as in `good*`, matches a prefix.
+
+    A lone `*` is literal, because laboratories flag results with it.
+    """
     exact = frozenset(texts)
     starts = tuple(text[:-1] for text in texts if text.endswith(ANY) and text != ANY)
     return (lambda text: text in exact or text.startswith(starts)) if starts else exact.__contains__
 
 
 def holds(when: Iterable[Condition], part: Any, texts: dict[str, str]) -> bool:
-    """Return whether a part meets all conditions. `texts` caches the texts of this part by place."""
-    for place, find, is_wanted in when:
-        if place not in texts:
-            texts[place] = plain_text(find(part))
-        if not is_wanted(texts[place]):
+    """Return whether a part meets all conditions. `texts` caches the part's texts by field path."""
+    for field_path, find, matches in when:
+        if field_path not in texts:
+            texts[field_path] = plain_text(find(part))
+        if not matches(texts[field_path]):
             return False
     return True
 
 
 class CompiledField:
-    """One field of `read`."""
+    """One compiled field of a map's `read` section."""
 
     def __init__(self, spec: FieldSpec, kind: DocumentKind, body: Make | None) -> None:
-        """Raises ValueError for a wrong place."""
+        """Compile the field. Raises ValueError for an invalid field path."""
         self.spec: Final = spec
         self._kind: Final = kind
         self._find: Final[Callable[[Any], Any]] = body or kind.select(spec.at)
@@ -57,45 +60,45 @@ class CompiledField:
         self._when: Final = conditions(spec.when, kind)
 
     def read(self, part: Any, scope: Scope, texts: dict[str, str]) -> Leaf | Absent:
-        """Return the value in a part. Raises ValueError.
+        """Return the field's value in a document part. Raises ValueError.
 
-        `scope` has the fields above this one. `texts` is the cache of `holds`.
+        `scope` holds the fields declared before this one. `texts` is the cache used by `holds`.
         """
         spec = self.spec
         if not holds(self._when, part, texts):
             return ABSENT
         if spec.unless and any(scope.fields[name] not in {ABSENT, None} for name in spec.unless):
             return ABSENT
-        found = self._find(part if spec.body is None else scope)
-        if found is ABSENT or found is None:
-            return found
+        value = self._find(part if spec.body is None else scope)
+        if value is ABSENT or value is None:
+            return value
         try:
-            return self._converted(found)
+            return self._converted(value)
         except ValueError as error:
             raise ValueError(f"{spec.at or spec.name}: {error}") from None
 
-    def _converted(self, found: Leaf | list[Any] | dict[str, Any]) -> Leaf:
-        if isinstance(found, list | dict):
+    def _converted(self, value: Leaf | list[Any] | dict[str, Any]) -> Leaf:
+        if isinstance(value, list | dict):
             raise ValueError("expected a body that gives one value, not a list or an object")
         if self._values:
-            made = self._values.get(str(found))
-            if made is None:
+            mapped = self._values.get(str(value))
+            if mapped is None:
                 raise ValueError(f"expected one of {', '.join(self._values)}")
-            return made
+            return mapped
         if self.spec.form is Form.NUMBER:
-            return number_of(found)
+            return number_of(value)
         if self.spec.form is Form.TIME:
-            return with_zone(self._kind.time_from(str(found)))
-        return found
+            return with_zone(self._kind.time_from(str(value)))
+        return value
 
 
 def compile_fields(
     spec: DocumentSpec, kind: DocumentKind, constants: Sequence[str], problems: list[Problem]
 ) -> list[CompiledField]:
-    """Compile the fields of a map, in order. Faults are added to `problems`."""
+    """Compile the fields of a map, in order. Errors are added to `problems`."""
     compiled: list[CompiledField] = []
     for number, field in enumerate(spec.fields):
-        path, above = ("fields", field.name), [one.name for one in spec.fields[:number]]
+        path, above = ("fields", field.name), [earlier.name for earlier in spec.fields[:number]]
         if bool(field.at) == (field.body is not None):
             problems.append(Problem(path, "at and body, or neither", "one of them"))
             continue
@@ -105,8 +108,8 @@ def compile_fields(
             if name not in above
         ]
         if field.name in spec.one_of and (field.unless or not field.at):
-            found = f"the field {field.name}, which has body or unless"
-            problems.append(Problem(("any",), found, "fields that are read at a place"))
+            actual = f"the field {field.name}, which has body or unless"
+            problems.append(Problem(("any",), actual, "fields that are read at a place"))
         body = None
         if field.body is not None:
             body = compile_field_body(
