@@ -23,7 +23,9 @@ _CREDENTIALS: Final = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid, gid
 
 @contextlib.contextmanager
 def address_of(path: Path) -> Iterator[str]:
-    """Yield an address for binding or connecting to `path`, even if the path is too long for a Unix socket."""
+    """Yield an address for binding or connecting to `path`, even if the path is too
+    long for a Unix socket.
+    """
     if len(os.fsencode(path)) <= _PATH_BYTES_MAX:
         yield str(path)
         return

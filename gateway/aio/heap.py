@@ -1,4 +1,6 @@
-"""Garbage collector tuning for a process that loads a large configuration once and then only forwards values."""
+"""Garbage collector tuning for a process that loads a large configuration once and then
+only forwards values.
+"""
 
 from __future__ import annotations
 

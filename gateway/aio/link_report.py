@@ -84,7 +84,10 @@ def link_report(
     paused_scans: int = 0,
     overruns: Callable[[], Mapping[str, int]] = dict,
 ) -> LinkReport:
-    """Build the report of a driver with a persistent link. `overruns()` returns the overrun count per device."""
+    """Build the report of a driver with a persistent link.
+
+    `overruns()` returns the overrun count per device.
+    """
     return LinkReport(
         state=link.state,
         address=link.address,

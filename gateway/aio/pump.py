@@ -190,7 +190,9 @@ class Pump(asyncio.Protocol):
             self._transport.abort()
 
     def abandon(self, reason: str) -> None:
-        """Abandon a connection attempt: close the connection if it is open, and reject it if it opens later."""
+        """Abandon a connection attempt: close the connection if it is open, and reject
+        it if it opens later.
+        """
         self.drop(reason)
         self.connection_lost(None)  # uvloop does not call this for a connection that was only just made
 

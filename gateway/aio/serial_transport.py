@@ -42,7 +42,10 @@ class SerialTransport(asyncio.Transport):
         lead_ns: int = 0,
         closed: Callable[[int], None],
     ) -> None:
-        """Create the transport. `lead_ns` is the extra time per burst, such as the RS-485 turnaround delay."""
+        """Create the transport.
+
+        `lead_ns` is the extra time per burst, such as the RS-485 turnaround delay.
+        """
         super().__init__()
         self._fd = fd
         self._protocol: Final = protocol

@@ -1,4 +1,7 @@
-"""A record of what worked before a change. It is stored as JSON, so fields may only be added, with defaults."""
+"""A record of what worked before a change.
+
+It is stored as JSON, so fields may only be added, with defaults.
+"""
 
 from __future__ import annotations
 

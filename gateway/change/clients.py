@@ -1,4 +1,7 @@
-"""Finds the clients that a change has locked out. A client that could connect but does not is not reported."""
+"""Finds the clients that a change has locked out.
+
+A client that could connect but does not is not reported.
+"""
 
 from __future__ import annotations
 

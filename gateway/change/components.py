@@ -111,7 +111,9 @@ class ComponentComparison:
         return self._path_fault(key, old, new) or self._route_fault(key, old, new)
 
     def _path_fault(self, key: str, old: ComponentSnapshot, new: ComponentSnapshot) -> str:
-        """Describe a failed probe, but only if the settings changed: otherwise the change did not cause it."""
+        """Describe a failed probe, but only if the settings changed: otherwise the
+        change did not cause it.
+        """
         is_lost = new.reach is Reach.FAILED and not self._progress.get(key)
         if is_lost and (old.reach is Reach.REACHED or _is_proxy(key)) and _has_changed(old, new):
             return f"{'fails' if _kind_of(key) == 'path' else 'cannot be reached'}: {new.reach_error}"

@@ -90,7 +90,10 @@ class Probes:
 
 
 def check_target(target: ProbeTarget) -> None:
-    """Connect, complete the TLS handshake if TLS is used, and send no data. A folder target must be writable."""
+    """Connect, complete the TLS handshake if TLS is used, and send no data.
+
+    A folder target must be writable.
+    """
     if target.folder:
         if not Path(target.folder).is_dir() or not os.access(target.folder, os.W_OK | os.X_OK):
             raise OSError(f"{target.folder} is not a folder that the gateway may write to")

@@ -1,4 +1,7 @@
-"""A snapshot of a running gateway. Releases exchange it as JSON, so fields may only be added, with defaults."""
+"""A snapshot of a running gateway.
+
+Releases exchange it as JSON, so fields may only be added, with defaults.
+"""
 
 from __future__ import annotations
 

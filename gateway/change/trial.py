@@ -143,5 +143,7 @@ class Trial:
 
 
 def patience_for(healthy_s: float) -> float:
-    """Return the timeout for becoming healthy, given that the gateway must then stay healthy for `healthy_s`."""
+    """Return the timeout for becoming healthy, given that the gateway must then stay
+    healthy for `healthy_s`.
+    """
     return min(max(healthy_s / 2, PATIENCE_S_MIN), PATIENCE_S_MAX)

@@ -52,7 +52,10 @@ class DeviceCommands(Generic[TargetT, SelectionT]):
     """
 
     def objection(self, target: TargetT, value: Value) -> str:  # noqa: ARG002 - used by subclasses
-        """Validate a value without contacting the device. Return the rejection reason, or "" if it is valid."""
+        """Validate a value without contacting the device.
+
+        Return the rejection reason, or "" if it is valid.
+        """
         return ""
 
     def waits(self, target: TargetT) -> bool:  # noqa: ARG002 - used by subclasses
@@ -216,7 +219,10 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
     # Helpers
 
     async def _enter(self, command: Command, target: TargetT, *, waits: bool) -> CommandResult | None:
-        """Validate the value and acquire a slot, which the caller must release. Return the result on failure."""
+        """Validate the value and acquire a slot, which the caller must release.
+
+        Return the result on failure.
+        """
         if reason := self._commands.objection(target, command.value):
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
         return await self._places[command.device].enter(command, waits=waits)

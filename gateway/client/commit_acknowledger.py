@@ -35,7 +35,9 @@ class CommitAcknowledger(Generic[T]):
         return len(self._pages)
 
     def enter(self, what: T, receipts: Iterable[Receipt]) -> None:
-        """Register a received item with the receipts of its batches, which are empty if nothing was stored."""
+        """Register a received item with the receipts of its batches, which are empty if
+        nothing was stored.
+        """
         open_receipts = [receipt for receipt in receipts if not receipt.is_committed()]
         page = _Page(what, len(open_receipts))
         self._pages.append(page)

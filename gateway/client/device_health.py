@@ -28,7 +28,10 @@ class SharedLine:
 
 
 class DeviceHealth:
-    """The health of one device. The driver records responses and failures, and checks it before each request."""
+    """The health of one device.
+
+    The driver records responses and failures, and checks it before each request.
+    """
 
     def __init__(
         self,

@@ -1,4 +1,7 @@
-"""Buffers received data while storage is blocked. A device that is not polled meanwhile keeps its own events."""
+"""Buffers received data while storage is blocked.
+
+A device that is not polled meanwhile keeps its own events.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,10 @@ T = TypeVar("T")
 
 
 class HeldBack(Generic[T]):
-    """An ordered buffer for one link. At `deadline_ns` its owner checks whether storage accepts values again."""
+    """An ordered buffer for one link.
+
+    At `deadline_ns` its owner checks whether storage accepts values again.
+    """
 
     def __init__(self, link: str, sink: Sink, *, most: int) -> None:
         """`most` is the capacity. Items beyond it are dropped and must be requested again."""
@@ -33,7 +39,9 @@ class HeldBack(Generic[T]):
         return len(self._held)
 
     def must_wait(self) -> bool:
-        """Return whether new items must be buffered, because storage is blocked or older items are waiting."""
+        """Return whether new items must be buffered, because storage is blocked or
+        older items are waiting.
+        """
         return bool(self._held) or self._sink.is_blocked()
 
     def add(self, found: Iterable[T], now_ns: int) -> bool:

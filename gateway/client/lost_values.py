@@ -34,7 +34,10 @@ class LostValues:
         return min(self._due.values(), default=None)
 
     def expect(self, device: Losable, at_ns: int) -> None:
-        """Schedule the device to be reported lost at `at_ns` unless it responds. An earlier deadline is kept."""
+        """Schedule the device to be reported lost at `at_ns` unless it responds.
+
+        An earlier deadline is kept.
+        """
         if device not in self._told:
             self._due[device] = min(at_ns, self._due.get(device, at_ns))
 

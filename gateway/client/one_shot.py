@@ -53,7 +53,10 @@ async def close_once(opener: Opener, pump: Pump | None) -> None:
 
 
 async def connect(host: HostPort, tls: TlsFiles | None, owner: Owner, *, clock: Clock) -> Pump:
-    """Connect over TCP, with TLS from the current contents of the `tls` files if given. Raises `LinkError`."""
+    """Connect over TCP, with TLS from the current contents of the `tls` files if given.
+
+    Raises `LinkError`.
+    """
     try:
         context = None if tls is None else client_context(tls)
     except TlsFault as error:

@@ -57,7 +57,10 @@ class _Scan:
 
 
 class Polling:
-    """Polls the devices of one link. `run` does the polling; `devices` and the counters feed the link report."""
+    """Polls the devices of one link.
+
+    `run` does the polling; `devices` and the counters feed the link report.
+    """
 
     def __init__(
         self,

@@ -18,7 +18,9 @@ _SINGLE: Final = 1e-6  # relative tolerance, a little above the rounding error o
 
 
 class ReadBack(msgspec.Struct, frozen=True, kw_only=True):
-    """Describes a read-back: the point to watch, the expected value, and how to request it from the device."""
+    """Describes a read-back: the point to watch, the expected value, and how to request
+    it from the device.
+    """
 
     watches: Watches
     column: int

@@ -52,7 +52,9 @@ class Timetable:
         return min(self._due.values(), default=None)
 
     def take(self, now_ns: int) -> list[str]:
-        """Return the names that are due, and reschedule the periodic ones, keeping their phase if possible."""
+        """Return the names that are due, and reschedule the periodic ones, keeping
+        their phase if possible.
+        """
         names = [name for name, due_ns in self._due.items() if due_ns <= now_ns]
         for name in names:
             due_ns, period = self._due.pop(name), self._periods.get(name)

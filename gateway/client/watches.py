@@ -14,7 +14,10 @@ Tell: TypeAlias = Callable[[Value, Quality], None]
 
 
 class Watches(dict[int, list[Tell]]):
-    """The read-back callbacks of one layout, by column. Empty, and therefore false, while no command waits."""
+    """The read-back callbacks of one layout, by column.
+
+    Empty, and therefore false, while no command waits.
+    """
 
     def watch(self, column: int, callback: Tell) -> bool:
         """Register a callback for each new value of a column. Return False if there are too many watches."""

@@ -31,13 +31,18 @@ EVENTS: Final = f"{INNER}alarms"
 
 
 class ConnectedSites(msgspec.Struct, frozen=True, kw_only=True):
-    """Base class of configuration sections that connect to other sites, each of which can be an alarm source."""
+    """Base class of configuration sections that connect to other sites, each of which
+    can be an alarm source.
+    """
 
     other_sites: tuple[str, ...] = ()
 
 
 def uplink_source(name: str) -> str:
-    """Return the alarm source name of an uplink. It contains a space, so it cannot clash with a device name."""
+    """Return the alarm source name of an uplink.
+
+    It contains a space, so it cannot clash with a device name.
+    """
     return f"uplink {name}"
 
 
@@ -139,7 +144,9 @@ class Alarms(Protocol):
     """
 
     def current(self) -> Sequence[AlarmState]:
-        """Return the retained, shelved and out-of-service alarms, highest priority first, then newest first."""
+        """Return the retained, shelved and out-of-service alarms, highest priority
+        first, then newest first.
+        """
         ...
 
     def find(self, name: str) -> AlarmState | None:
@@ -147,7 +154,10 @@ class Alarms(Protocol):
         ...
 
     def configured(self) -> Collection[AlarmState]:
-        """Return all configured alarms, including those in the normal state. Only a reload changes the set."""
+        """Return all configured alarms, including those in the normal state.
+
+        Only a reload changes the set.
+        """
         ...
 
     def subscribe(self, told: Callable[[AlarmState], None]) -> Callable[[], None]:
@@ -158,7 +168,10 @@ class Alarms(Protocol):
         ...
 
     async def acknowledge(self, name: str, *, by: str, comment: str = "", sequence: int | None = None) -> str:
-        """Acknowledge an alarm. Rejected if it was activated again after the state identified by `sequence`."""
+        """Acknowledge an alarm.
+
+        Rejected if it was activated again after the state identified by `sequence`.
+        """
         ...
 
     async def confirm(self, name: str, *, by: str, comment: str = "", sequence: int | None = None) -> str:
@@ -214,7 +227,10 @@ class ReportedAlarms(Protocol):
         ...
 
     def lost(self, device: str) -> None:
-        """Report that the device is unreachable. Its faults keep their state, with quality `bad/comm-lost`."""
+        """Report that the device is unreachable.
+
+        Its faults keep their state, with quality `bad/comm-lost`.
+        """
         ...
 
 

@@ -43,7 +43,10 @@ class Bound(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Level(msgspec.Struct, frozen=True, kw_only=True):
-    """The current depth of a queue, buffer or cache. `labels` has the values for the names in `bound.labels`."""
+    """The current depth of a queue, buffer or cache.
+
+    `labels` has the values for the names in `bound.labels`.
+    """
 
     bound: Bound
     depth: int

@@ -1,4 +1,6 @@
-"""Tracks a listener's recent clients, so that a configuration change that locks one out can be rolled back."""
+"""Tracks a listener's recent clients, so that a configuration change that locks one out
+can be rolled back.
+"""
 
 from __future__ import annotations
 

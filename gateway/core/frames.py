@@ -43,7 +43,10 @@ class FrameLog:
         self.until_ns = now_ns + min(for_ns, WATCH_MAX_NS) if for_ns else 0
 
     def add(self, now_ns: int, way: Way, *details: Any) -> None:
-        """Store a frame if capturing is on. The extra arguments are later passed unchanged to the formatter."""
+        """Store a frame if capturing is on.
+
+        The extra arguments are later passed unchanged to the formatter.
+        """
         if now_ns < self.until_ns:
             self.last += 1
             self._ring.append((self.last, now_ns, way, details))

@@ -42,7 +42,9 @@ def hex_lines(data: bytes) -> Iterator[HexLine | Finding]:
 
 
 def fault(line: int, message: str) -> Finding:
-    """Convert a decoder's error message, such as `ASDU: found 3 octets, expected 6 at least`, to a `Finding`."""
+    """Convert a decoder's error message, such as `ASDU: found 3 octets, expected 6 at
+    least`, to a `Finding`.
+    """
     match = _FAULT.fullmatch(message)
     if match is None:
         return Finding(line=line, found=message, expected="a frame of the standard")

@@ -190,7 +190,9 @@ class DriverPlugin:
         return None
 
     def validate(self) -> Validate | None:
-        """Return the validator for `gateway validate KIND FILE…`, which checks files against their standard."""
+        """Return the validator for `gateway validate KIND FILE…`, which checks files
+        against their standard.
+        """
         return None
 
     def validate_by(self, packages: Sequence[Path], profiles: Sequence[str]) -> OwnRules:  # noqa: ARG002

@@ -155,7 +155,10 @@ class Replica:
         return any(number > self._seen.get(site, 0) for site, number in news.after.items())
 
     def merge(self, news: News) -> frozenset[str]:
-        """Merge an update and return the changed paths. The update is ignored if earlier changes are missing."""
+        """Merge an update and return the changed paths.
+
+        The update is ignored if earlier changes are missing.
+        """
         if self.misses(news) or not (news.paths or news.is_everything):
             return frozenset()
         changed = set()

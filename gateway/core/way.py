@@ -23,7 +23,9 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 @runtime_checkable
 class StepDetails(Protocol):
-    """A service that knows the current state of a processing step that its feature adds to `gateway explain`."""
+    """A service that knows the current state of a processing step that its feature adds
+    to `gateway explain`.
+    """
 
     def detailed(self, tag: str, step: Step) -> Step:
         """Return the step with that state. Return other features' steps unchanged."""

@@ -109,7 +109,10 @@ class FileSet:
             raise _not_written(path, error) from error
 
     def put_back(self) -> tuple[str, ...]:
-        """Roll back the pending change. Return the names of the copies that preserve manual edits made since."""
+        """Roll back the pending change.
+
+        Return the names of the copies that preserve manual edits made since.
+        """
         change = self.pending()
         if change is None:
             return ()

@@ -20,7 +20,9 @@ from gateway.disk.written_formats import version_to_write
 
 
 def random_salt() -> int:
-    """Return a random salt for a new segment, so that stale bytes on disk are never mistaken for its records."""
+    """Return a random salt for a new segment, so that stale bytes on disk are never
+    mistaken for its records.
+    """
     return int.from_bytes(os.urandom(4))
 
 
@@ -210,5 +212,8 @@ class Log:
         )
 
     def close(self) -> None:
-        """Flush and sync the queued records, then close. Raises `StorageFull` or `StorageError` on failure."""
+        """Flush and sync the queued records, then close.
+
+        Raises `StorageFull` or `StorageError` on failure.
+        """
         self.writer.close()

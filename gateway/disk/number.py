@@ -16,7 +16,10 @@ _CHECK_BYTES: Final = 4
 
 
 class NumberFile:
-    """A file with two slots. The higher valid number is current, and the next write goes to the other slot."""
+    """A file with two slots.
+
+    The higher valid number is current, and the next write goes to the other slot.
+    """
 
     def __init__(self, path: Path, *, filesystem: FileSystem) -> None:
         self._path = path

@@ -44,7 +44,10 @@ _WINDOW_BYTES: Final = 1 << 16  # read size when searching for the next valid re
 
 
 class Segment(msgspec.Struct, kw_only=True):
-    """The metadata of a segment. The log's owner advances `size`, and the writer then advances `committed`."""
+    """The metadata of a segment.
+
+    The log's owner advances `size`, and the writer then advances `committed`.
+    """
 
     path: Path
     index: int

@@ -16,7 +16,10 @@ BODY_BYTES_MAX: Final = SLOT_BYTES - _HEAD.size
 
 
 class SlotFile:
-    """A file with two slots, of which the newest valid one is current. Unsynced writes reuse the same slot."""
+    """A file with two slots, of which the newest valid one is current.
+
+    Unsynced writes reuse the same slot.
+    """
 
     def __init__(self, path: Path, *, filesystem: FileSystem) -> None:
         self._path = path

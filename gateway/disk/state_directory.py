@@ -75,7 +75,10 @@ def store_socket(state: Path) -> Path:
 
 
 def find_console_socket(state: Path | None) -> Path:
-    """Return the console socket in `state`. If `state` is None, try ./state and then the installed service."""
+    """Return the console socket in `state`.
+
+    If `state` is None, try ./state and then the installed service.
+    """
     local_socket = (state or Path("state")) / CONSOLE
     return local_socket if state is not None or local_socket.exists() else INSTALLED_RUNTIME / CONSOLE
 

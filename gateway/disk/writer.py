@@ -62,7 +62,10 @@ class PackingGain(msgspec.Struct, frozen=True):
 
 
 class Group:
-    """A group of records that are committed together. It also serves as the commit receipt for each of them."""
+    """A group of records that are committed together.
+
+    It also serves as the commit receipt for each of them.
+    """
 
     __slots__ = ("_callbacks", "_is_committed", "done", "items", "last", "savings", "size")
 
@@ -80,7 +83,9 @@ class Group:
         return self._is_committed
 
     def on_commit(self, callback: Callable[[], None]) -> None:
-        """Call `callback` on the owner's thread once the group is durable, or immediately if it already is."""
+        """Call `callback` on the owner's thread once the group is durable, or
+        immediately if it already is.
+        """
         if self._is_committed:
             callback()
         else:

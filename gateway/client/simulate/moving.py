@@ -72,7 +72,10 @@ class MovingValues:
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self, server: Server, ready: Callable[[], None]) -> None:
-        """Run the server and update the values until cancelled. `ready` is called once clients can connect."""
+        """Run the server and update the values until cancelled.
+
+        `ready` is called once clients can connect.
+        """
         server.bind(self._image.snapshot)
         for feed in server.feeds.values():
             self._outboxes.append(_outbox(feed.wake))

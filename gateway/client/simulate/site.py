@@ -37,7 +37,10 @@ class Witness(Protocol):
 
 
 class SimulatedSite(msgspec.Struct, frozen=True, kw_only=True):
-    """The context of a site simulation. `directory` holds its files; `step_ns` is the value update interval."""
+    """The context of a site simulation.
+
+    `directory` holds its files; `step_ns` is the value update interval.
+    """
 
     site: Site
     clock: Clock

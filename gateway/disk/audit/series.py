@@ -121,7 +121,10 @@ class Series:
             return False
 
     def _write(self, file: File, line: bytes) -> None:
-        """Append a line. Keep the file if the disk is full: a new file per attempt would evict the old ones."""
+        """Append a line.
+
+        Keep the file if the disk is full: a new file per attempt would evict the old ones.
+        """
         try:
             file.append(line)
         except OSError as error:

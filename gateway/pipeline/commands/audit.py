@@ -58,7 +58,9 @@ class KnownCommand(msgspec.Struct, kw_only=True):
 
 
 class AuditContents(msgspec.Struct, kw_only=True):
-    """The accepted and rejected commands in the audit files, oldest first, and any problems with the files."""
+    """The accepted and rejected commands in the audit files, oldest first, and any
+    problems with the files.
+    """
 
     taken: list[KnownCommand]
     refused: list[KnownCommand]
@@ -198,7 +200,10 @@ def _closing(command: KnownCommand, now_ns: int) -> bytes:
 
 
 def _interrupted(result: CommandResult) -> CommandResult:
-    """Return the final result of an interrupted command. A non-empty reason means that it was still queued."""
+    """Return the final result of an interrupted command.
+
+    A non-empty reason means that it was still queued.
+    """
     if result.reason:
         return msgspec.structs.replace(result, outcome=Outcome.REJECTED, reason=NEVER_SENT)
     return msgspec.structs.replace(result, outcome=Outcome.UNKNOWN, reason=INTERRUPTED)

@@ -25,7 +25,10 @@ class BesideCommands:
         topics: Collection[str],
         filters: Sequence[tuple[str, int]],
     ) -> None:
-        """Messages on `topics` go to the callback. `filters` are the subscriptions for them, with their QoS."""
+        """Messages on `topics` go to the callback.
+
+        `filters` are the subscriptions for them, with their QoS.
+        """
         self._commands: Final = commands
         self._hear: Final = handler
         self._topics: Final = topics

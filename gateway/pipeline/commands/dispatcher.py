@@ -287,7 +287,10 @@ class CommandDispatcher(Part):
     async def command_automatically(
         self, device: str, tag: str, value: Value, *, issuer: str
     ) -> CommandResult:
-        """Execute a bridge's write. Each target has one at a time, not counted against the limit for users."""
+        """Execute a bridge's write.
+
+        Each target has one at a time, not counted against the limit for users.
+        """
         route = self._target_of(device) or _Nobody()
         return await self._gatekeeper.execute_automatic(_asked(device, tag, value), route, issuer=issuer)
 

@@ -1,4 +1,6 @@
-"""The only path for commands to devices: validates, audits and executes each command and returns its result."""
+"""The only path for commands to devices: validates, audits and executes each command
+and returns its result.
+"""
 
 from __future__ import annotations
 
@@ -390,7 +392,9 @@ class Gatekeeper:
         return remembered.result if result_future is None else await asyncio.shield(result_future)
 
     def known(self, identity: str, *, issuer: str) -> CommandResult | None:
-        """Return a command's result, ACCEPTED while it is in progress, or None if its id is not remembered."""
+        """Return a command's result, ACCEPTED while it is in progress, or None if its
+        id is not remembered.
+        """
         key = (issuer, identity)
         remembered = self._taken.get(key) or self._refused.get(key)
         return None if remembered is None else remembered.result
@@ -401,7 +405,10 @@ class Gatekeeper:
         return "" if rejected is None else rejected.reason
 
     def objection_to_role(self, target: str, role: Role | None) -> Objection | None:
-        """Return a rejection if a user with `role` may not write the point. A `role` of None means a program."""
+        """Return a rejection if a user with `role` may not write the point.
+
+        A `role` of None means a program.
+        """
         return objection_to_role(target, role, self._points)
 
     def _objection(

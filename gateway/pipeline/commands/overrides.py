@@ -105,7 +105,10 @@ class ManualOverrides(Part):
             _log.warning("people's interventions hold", extra={"tags": len(self._held)})
 
     def show(self) -> None:
-        """Apply the overridden values to the hub. Call it after each reload, because tags may have changed."""
+        """Apply the overridden values to the hub.
+
+        Call it after each reload, because tags may have changed.
+        """
         self._hub.override(self._held.shown())
 
     def objection(self, target: str) -> str:
@@ -229,7 +232,9 @@ class ManualOverrides(Part):
         await self._change(self._held.without(released), lines)
 
     async def _change(self, interventions: Interventions, lines: list[InterventionLine]) -> None:
-        """Write the audit, then the file, then apply the change, so that no change takes effect unrecorded."""
+        """Write the audit, then the file, then apply the change, so that no change
+        takes effect unrecorded.
+        """
         for line in lines:
             await self._run_in_thread(partial(self._audit.intervene, line))
         try:

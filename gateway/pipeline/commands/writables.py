@@ -13,7 +13,10 @@ from gateway.pipeline.commands.judgement import Queue, Writable
 
 
 class Writables(Mapping[str, Writable]):
-    """Maps device/tag to its `Writable`. Entries are built lazily, because few points ever receive a command."""
+    """Maps device/tag to its `Writable`.
+
+    Entries are built lazily, because few points ever receive a command.
+    """
 
     def __init__(self, site: Site, layouts: Sequence[Layout]) -> None:
         self._devices: Final = site.devices

@@ -107,7 +107,9 @@ class BudgetMeter:
 
 
 def bounds_ns(budget: Budget, wall_ns: int, zone: tzinfo) -> tuple[int, int]:
-    """Return the start and end of the budget period that contains `wall_ns`, at midnight in the site's zone."""
+    """Return the start and end of the budget period that contains `wall_ns`, at
+    midnight in the site's zone.
+    """
     today = datetime.fromtimestamp(wall_ns // NS_PER_S, zone).date()
     if budget.day is not None:
         return _midnight_ns(today, zone), _midnight_ns(today + timedelta(days=1), zone)

@@ -284,7 +284,10 @@ class Deliveries(Part):
         ]
 
     def delivered(self, consumer: str) -> Position:
-        """Return a position up to which the consumer's peer has acknowledged everything. It may be too low."""
+        """Return a position up to which the consumer's peer has acknowledged everything.
+
+        It may be too low.
+        """
         waiting = [
             delivery.cursor.low
             for delivery in self.of(consumer)

@@ -68,7 +68,10 @@ class LineWatch:
         self._remember(report, now_ns)
 
     def _measure(self, outboxes: Iterable[Outbox], full_ns: int, now_ns: int) -> None:
-        """Update the smoothed saturation and demand. New records are assumed to have their rule's mean size."""
+        """Update the smoothed saturation and demand.
+
+        New records are assumed to have their rule's mean size.
+        """
         before, self._offered = self._offered, {}
         size = 0.0
         for box in outboxes:

@@ -226,7 +226,9 @@ class RefusedMessages:
 
     @property
     def is_full(self) -> bool:
-        """Whether the uplink must pause, because a blocking buffer is full or too many messages are unsaved."""
+        """Whether the uplink must pause, because a blocking buffer is full or too many
+        messages are unsaved.
+        """
         return self._is_blocked or len(self._unsaved) >= UNSAVED_MAX
 
     def keep(

@@ -57,7 +57,10 @@ _SOME: Final = "SELECT * FROM messages WHERE topic = ? ORDER BY tries, epoch, se
 
 
 class RefusedFile:
-    """The database of rejected messages. Every method blocks and may raise `StorageError`. Not thread-safe."""
+    """The database of rejected messages.
+
+    Every method blocks and may raise `StorageError`. Not thread-safe.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path: Final = path

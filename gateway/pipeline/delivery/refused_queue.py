@@ -18,7 +18,10 @@ LOGGED_MAX: Final = 20  # topics that are named in the log each minute
 
 
 class RetryQueue:
-    """The queue of messages to resend. It does no I/O: `RefusedMessages` fills it and saves changed topics."""
+    """The queue of messages to resend.
+
+    It does no I/O: `RefusedMessages` fills it and saves changed topics.
+    """
 
     def __init__(self, uplink: str, ready: deque[RefusedMessage], clock: Clock) -> None:
         self.topics: Final[dict[bytes, RefusedTopic]] = {}
@@ -96,7 +99,10 @@ class RetryQueue:
         topic.ready += len(messages)
 
     def settle(self, message: RefusedMessage) -> RefusedTopic | None:
-        """Mark a message as no longer in flight. Return its topic, or None if the queue was reset meanwhile."""
+        """Mark a message as no longer in flight.
+
+        Return its topic, or None if the queue was reset meanwhile.
+        """
         if message.id not in self.loaded:
             return None
         self.loaded.remove(message.id)

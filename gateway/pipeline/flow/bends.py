@@ -32,7 +32,10 @@ class _Line(msgspec.Struct):
 
 
 class BendReporter:
-    """A `Reporter` that uses swinging-door compression. Events, strings and booleans are reported on change."""
+    """A `Reporter` that uses swinging-door compression.
+
+    Events, strings and booleans are reported on change.
+    """
 
     def __init__(
         self, layout: Layout, *, policy: ReportPolicy, columns: tuple[int, ...] | None = None
@@ -76,7 +79,9 @@ class BendReporter:
         self.deadline_ns = self._plain.deadline_ns if self._spared else _NEVER_NS
 
     def offer(self, batch: Batch, now_ns: int) -> Batch | None:
-        """Process a batch and return the values to report: corners from the previous batch, or step changes."""
+        """Process a batch and return the values to report: corners from the previous
+        batch, or step changes.
+        """
         if self._spared or batch.kind is Kind.EVENT:
             out = self._plain.offer(batch, now_ns)
             if self._spared:

@@ -89,6 +89,9 @@ class Corrections:
 
 
 def _trusted(current: Quality, driver_quality: Quality) -> Quality:
-    """Remove the doubt about the clock from a quality. `driver_quality` is the quality that the driver gave."""
+    """Remove the doubt about the clock from a quality.
+
+    `driver_quality` is the quality that the driver gave.
+    """
     rest = current & ~q.CLOCK_NOT_SYNCHRONISED
     return driver_quality if rest == q.UNCERTAIN else rest

@@ -19,7 +19,10 @@ class DeliveryQueue:
     """
 
     def __init__(self, on_wake: Callable[[], None] = lambda: None) -> None:
-        """Initialise the queue. `on_wake()` signals available records; it is called often and must be cheap."""
+        """Initialise the queue.
+
+        `on_wake()` signals available records; it is called often and must be cheap.
+        """
         self.wake = on_wake
         self.is_online = False
         self._lanes: tuple[tuple[Outbox, ...], ...] = ()

@@ -128,7 +128,9 @@ class Season(Outlier):
             self.usual[slot], self.spread[slot] = peak.usual, peak.spread
 
     def _usual(self, position: float) -> float | None:
-        """Interpolate the usual value between the centres of two slots; None if either has too little data."""
+        """Interpolate the usual value between the centres of two slots; None if either
+        has too little data.
+        """
         before = math.floor(position - 0.5)
         first, second = before % SLOTS, (before + 1) % SLOTS
         if min(self.seen_s[first], self.seen_s[second]) < DAYS_FIRST * SLOT_S:

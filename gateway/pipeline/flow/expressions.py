@@ -46,7 +46,10 @@ class TagExpression(msgspec.Struct, frozen=True):
         return "prev" in self.expression.names or "dt" in self.expression.names
 
     def result(self, value: Value, quality: Quality) -> Made:
-        """Return the result and quality for a raw value that is not bad. The expression may use only `value`."""
+        """Return the result and quality for a raw value that is not bad.
+
+        The expression may use only `value`.
+        """
         if not isinstance(value, CLASSES[self.given]):
             return None, worst(quality, BAD | INVALID)
         return self.judged((value,), quality)
@@ -289,7 +292,9 @@ class ScaledTarget:
         return msgspec.structs.replace(result, value=tag_expression.result(result.value, 0)[0])
 
     def value_objection(self, command: Command) -> str:
-        """Return why the command's value would be rejected, in the command's unit; empty if it is acceptable."""
+        """Return why the command's value would be rejected, in the command's unit;
+        empty if it is acceptable.
+        """
         turned = self._turned(command)
         if isinstance(turned, CommandResult):
             return turned.reason

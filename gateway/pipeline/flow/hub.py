@@ -283,7 +283,9 @@ class Hub:
                 self.put(derived)
 
     def counts(self) -> Iterator[Count]:
-        """Yield the state to save for a restart: open outages, and calculated tags other than time windows."""
+        """Yield the state to save for a restart: open outages, and calculated tags
+        other than time windows.
+        """
         yield from self.source_times.outages()
         if self._virtual is not None:
             yield from self._virtual.counts()
@@ -410,7 +412,9 @@ class Hub:
                 gathered.settle(self._append(gathered.reported))
 
     def note(self, batch: Batch) -> Receipt:
-        """Number and journal a batch that a server records for its own clients, without updating the image."""
+        """Number and journal a batch that a server records for its own clients, without
+        updating the image.
+        """
         if self._marks_time and not self._clock.is_synchronised():
             unsynchronised.mark(batch)
         return joint_receipt(self._report(batch))

@@ -38,7 +38,9 @@ class Overrides:
         self._true: dict[tuple[Layout, int], Shown] = {}
 
     def set(self, requested: Mapping[str, Shown], image: Image) -> list[Change]:
-        """Replace all overrides with the given ones, keyed by device/tag, and return the resulting changes."""
+        """Replace all overrides with the given ones, keyed by device/tag, and return
+        the resulting changes.
+        """
         before, self._set = self._set, {}
         true, self._true = self._true, {}
         changes: list[Change] = []

@@ -1,4 +1,7 @@
-"""Counters that a server's clients can reset. Each shows what a device counter has counted since the reset."""
+"""Counters that a server's clients can reset.
+
+Each shows what a device counter has counted since the reset.
+"""
 
 from __future__ import annotations
 
@@ -185,7 +188,10 @@ class ResettableCounters:
         yield result
 
     def _count(self, name: str, value: Value, quality: Quality, *, is_marked: bool) -> tuple[Value, int]:
-        """Update a counter and return its value and native flags. Bad and overridden values pass unchanged."""
+        """Update a counter and return its value and native flags.
+
+        Bad and overridden values pass unchanged.
+        """
         if not isinstance(value, int) or quality & _NOT_COUNTED:
             return value, 0
         count = self.counts[name]

@@ -86,7 +86,9 @@ class SourceTimes:
         return timeline.take(batch)
 
     def outages(self) -> Iterator[Count]:
-        """Yield the start of each open outage of a device with its own timestamps, to be saved for `restore`."""
+        """Yield the start of each open outage of a device with its own timestamps, to
+        be saved for `restore`.
+        """
         lost: dict[str, int] = {}
         for layout, policy in self._policies.items():
             if (policy.is_always_current or layout in self.timelines) and self._image.has(layout):

@@ -87,7 +87,10 @@ class Spool:
         monotonic_ns: Callable[[], int],
         max_bytes: int,
     ) -> None:
-        """Initialise the spool. `append(batch, stream)` writes to the lane, and is called in position order."""
+        """Initialise the spool.
+
+        `append(batch, stream)` writes to the lane, and is called in position order.
+        """
         self.max_bytes = max_bytes
         self.bytes = 0
         self.spilled = 0  # records written to disk

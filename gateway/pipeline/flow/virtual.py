@@ -129,7 +129,9 @@ class VirtualTags:
         return counts
 
     def adopt(self, other: VirtualTags | None, image: Image) -> None:
-        """After a reload, load the inputs from the image and copy the state of unchanged tags from `other`."""
+        """After a reload, load the inputs from the image and copy the state of
+        unchanged tags from `other`.
+        """
         for layout in self.plan.read:
             steps = self._steps[layout]
             for reading in image.snapshot(layout).view().readings():
@@ -161,7 +163,10 @@ class VirtualTags:
                 block.is_known = blocks[block.layout].is_known
 
     def begin(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
-        """Yield initial results for tags that are new or have moved to another layout. Call it after `adopt`."""
+        """Yield initial results for tags that are new or have moved to another layout.
+
+        Call it after `adopt`.
+        """
         moment = UpdateContext(received_ns, monotonic_ns)
         for tag in self._tags:
             if tag.is_new and tag.is_fixed:
@@ -287,7 +292,9 @@ class VirtualTags:
     # Internals
 
     def _take(self, batch: Batch, rows: Iterable[tuple[int, int]]) -> set[int]:
-        """Store the given (row, slot) pairs of a batch, and return the slots whose value or quality changed."""
+        """Store the given (row, slot) pairs of a batch, and return the slots whose
+        value or quality changed.
+        """
         values, quality, sources, doubts = (
             self._values,
             batch.quality,
@@ -364,7 +371,9 @@ class VirtualTags:
             changed.add(tag.place)
 
     def _calculate_together(self, quick: CombinedTags, changed: set[int]) -> bool:
-        """Evaluate the tags on the fast path if that is possible and worthwhile, and return whether it was."""
+        """Evaluate the tags on the fast path if that is possible and worthwhile, and
+        return whether it was.
+        """
         values, qualities = self._values, self._quality
         if len(changed) * TOGETHER_SHARE < len(quick.tags) or self._forced:
             return False
@@ -381,7 +390,9 @@ class VirtualTags:
         return True
 
     def _date(self, tag: CalculatedTag) -> None:
-        """Set a tag's source time to the newest device time of its inputs, or to None if any input has none."""
+        """Set a tag's source time to the newest device time of its inputs, or to None
+        if any input has none.
+        """
         times = [None if slot in self._forced else self._source_ns[slot] for slot in tag.slots]
         device_times = [time for time in times if time is not None]
         newest_ns = max(device_times) if device_times and len(device_times) == len(times) else None

@@ -103,7 +103,9 @@ class CalculatedTag:
             self.detector.interrupt()
 
     def remember(self, before: CalculatedTag) -> None:
-        """Copy the state of the same tag from before a reload, after which its pattern may match more inputs."""
+        """Copy the state of the same tag from before a reload, after which its pattern
+        may match more inputs.
+        """
         if self.detector is not None and before.detector is not None:
             self.detector.adopt(before.detector)
         memory, point = before.memory, self.point

@@ -1,4 +1,6 @@
-"""Feeds aggregates from one lane: the values in effect at the start of the query, and those recorded later."""
+"""Feeds aggregates from one lane: the values in effect at the start of the query, and
+those recorded later.
+"""
 
 from __future__ import annotations
 

@@ -30,7 +30,10 @@ class Boot(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Boots:
-    """The known boots. `merge`, `begin` and `anchor` must run on the owner's thread; `date` is thread-safe."""
+    """The known boots.
+
+    `merge`, `begin` and `anchor` must run on the owner's thread; `date` is thread-safe.
+    """
 
     def __init__(self) -> None:
         self.known: tuple[Boot, ...] = ()  # oldest first

@@ -48,7 +48,9 @@ class Extent(msgspec.Struct, frozen=True):
     arrivals: Arrivals
 
     def lag_bytes(self, cursor: Cursor) -> int:
-        """Return the bytes from the cursor's low mark to the end, overestimated by at most one mark interval."""
+        """Return the bytes from the cursor's low mark to the end, overestimated by at
+        most one mark interval.
+        """
         return 0 if cursor.low >= self.end else self.offset - self.marks.before(cursor.low).offset
 
     def oldest_age_ns(self, cursor: Cursor) -> int:

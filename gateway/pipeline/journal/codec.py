@@ -392,7 +392,9 @@ def _key(content: bytes) -> bytes:
 
 
 class Layouts:
-    """Maps stored layouts to their live objects, and other layouts to one reconstructed object per content."""
+    """Maps stored layouts to their live objects, and other layouts to one reconstructed
+    object per content.
+    """
 
     def __init__(self) -> None:
         self._live: dict[bytes, Layout] = {}

@@ -50,7 +50,10 @@ class PageKey(msgspec.Struct, frozen=True):
 
 
 class Findings:
-    """Cached lookups for one selection of points, for any time range. Use it only on the historian's thread."""
+    """Cached lookups for one selection of points, for any time range.
+
+    Use it only on the historian's thread.
+    """
 
     def __init__(self) -> None:
         self.picks: dict[Layout, Pick] = {}  # the selected columns of each layout

@@ -77,7 +77,10 @@ class Historian:
         filesystem: FileSystem,
         report: Callable[[str, Damage], None],
     ) -> None:
-        """Initialise the historian. `report(lane, damage)` is called on the reading thread for corrupt data."""
+        """Initialise the historian.
+
+        `report(lane, damage)` is called on the reading thread for corrupt data.
+        """
         self._lanes = lanes
         self._filesystem = filesystem
         self._report = report
@@ -291,7 +294,9 @@ def _check_types(query: Question, points: Sequence[Point]) -> None:
 
 
 def _together(all_spans: Spans, of_page: int, runs: Mapping[int, Run]) -> int:
-    """Return how many spans to compute in one pass: several pages, as long as they all start in the same run."""
+    """Return how many spans to compute in one pass: several pages, as long as they all
+    start in the same run.
+    """
     epoch, count = first_epoch(runs, all_spans.from_ns), of_page
     while epoch is not None and count < min(all_spans.count, of_page * PAGES_AHEAD):
         if first_epoch(runs, all_spans.bounds(count)[0]) != epoch:

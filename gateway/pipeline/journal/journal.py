@@ -184,7 +184,10 @@ class Journal:
             self._lock_file = None
 
     def close(self) -> None:
-        """Save the cursors, make all accepted data durable, and stop. Raises `StorageFull` or `StorageError`."""
+        """Save the cursors, make all accepted data durable, and stop.
+
+        Raises `StorageFull` or `StorageError`.
+        """
         failure: StorageError | None = None
         self._jobs.close()
         for lane in self._each_lane:

@@ -71,7 +71,10 @@ class Lane:
         jobs: Jobs,
         report: Callable[[Damage], None],
     ) -> None:
-        """Initialise the lane. `report` is called for corruption that is found while segments are rewritten."""
+        """Initialise the lane.
+
+        `report` is called for corruption that is found while segments are rewritten.
+        """
         self.priority = priority
         self.log = Log(
             directory,
@@ -286,7 +289,10 @@ class Lane:
         full: OverflowPolicy,
         is_precise: bool = False,
     ) -> Cursor:
-        """Return the saved cursor with this name, or a new one at the end of the lane. Raises `ConfigError`."""
+        """Return the saved cursor with this name, or a new one at the end of the lane.
+
+        Raises `ConfigError`.
+        """
         self._is_precise |= is_precise
         least = 4 * self._settings.mark_bytes
         if max_bytes < least:
@@ -372,7 +378,10 @@ class Lane:
             self._roll(self.log.end)
 
     def close(self) -> None:
-        """Save the cursors, make all data durable, and close the log. Raises `StorageFull` or `StorageError`."""
+        """Save the cursors, make all data durable, and close the log.
+
+        Raises `StorageFull` or `StorageError`.
+        """
         if not self._epoch or self.log.writer.state is State.CLOSED:
             self.log.close()
             return

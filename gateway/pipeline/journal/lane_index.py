@@ -1,4 +1,6 @@
-"""Indexes of a lane's segments: kept in memory for the active segment, read from the footer for the others."""
+"""Indexes of a lane's segments: kept in memory for the active segment, read from the
+footer for the others.
+"""
 
 from __future__ import annotations
 

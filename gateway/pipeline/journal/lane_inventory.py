@@ -95,7 +95,10 @@ class LaneInventory:
     def begin(
         self, epoch: int, segments: Sequence[Segment], counts: Callable[[Segment], Mapping[str, int]]
     ) -> None:
-        """Write the initial inventory of this run. The last segment is new or is being continued. Blocking."""
+        """Write the initial inventory of this run.
+
+        The last segment is new or is being continued. Blocking.
+        """
         self._epoch = epoch
         before = {} if self._known is None else {content.name: content for content in self._known.segments}
         for segment in segments:
@@ -177,7 +180,10 @@ class LaneInventory:
             self._failed(f"{self._newest_path}: {error.strerror or error}")
 
     def _move_first(self, index: int) -> None:
-        """Save the number of the oldest segment. Raises `OSError`, in which case no segment may be deleted."""
+        """Save the number of the oldest segment.
+
+        Raises `OSError`, in which case no segment may be deleted.
+        """
         try:
             self._first.write(index)
         except OSError as error:

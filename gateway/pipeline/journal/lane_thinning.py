@@ -123,7 +123,10 @@ class LaneThinning:
         lane.shrunk(sources, result.segment, result.records)
 
     def _failed(self, error: Exception) -> None:
-        """Handle a failed job. The segments are unchanged; the backlog limit still drops the oldest records."""
+        """Handle a failed job.
+
+        The segments are unchanged; the backlog limit still drops the oldest records.
+        """
         sources, self.sources = self.sources, ()
         if isinstance(error, thinning.Stopped):
             return

@@ -53,7 +53,9 @@ def spanning(segments: Known, from_ns: int, to_ns: int) -> list[Part]:
 
 
 def in_order(segments: Known, from_ns: int, to_ns: int) -> bool:
-    """Return whether no value in or before the range was recorded after later values (no clock was set back)."""
+    """Return whether no value in or before the range was recorded after later values
+    (no clock was set back).
+    """
     highest_low_ns = from_ns
     for _segment, segment_index in segments:
         for chunk in segment_index.chunks:

@@ -77,7 +77,10 @@ def _run(stage: Rehearsal, case: SiteCase, covered: set[int]) -> Iterator[Differ
 
 
 def _unlike(expected: Mapping[str, Any], actual: Mapping[str, Value]) -> Iterator[Difference]:
-    """Yield the differences between expected and actual bridge writes. The test case must list every write."""
+    """Yield the differences between expected and actual bridge writes.
+
+    The test case must list every write.
+    """
     for name in {**expected, **actual}:
         expected_text = text_of(expected[name]) if name in expected else None
         other = text_of(actual[name]) if name in actual else None

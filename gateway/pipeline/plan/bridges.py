@@ -77,7 +77,9 @@ def routes_of(rule: BridgeRule, point: BridgedPoint) -> Iterable[Route]:
 
 
 def bridge_lines(site: Site, plan: BridgePlan) -> list[str]:
-    """Return a line per bridge for `gateway plan`, with its command rate if every value changes constantly."""
+    """Return a line per bridge for `gateway plan`, with its command rate if every value
+    changes constantly.
+    """
     lines = []
     scans = site.scans
     for rule, stream in zip(site.bridge, plan.streams, strict=True):

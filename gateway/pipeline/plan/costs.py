@@ -15,7 +15,10 @@ ANSWER_NS_DEFAULT: Final = 10_000_000  # conservative response time of a device 
 
 
 class ClassCost(msgspec.Struct, frozen=True):
-    """The load of one scan class on one link. With `every_ns` 0 it is continuous and uses all spare capacity."""
+    """The load of one scan class on one link.
+
+    With `every_ns` 0 it is continuous and uses all spare capacity.
+    """
 
     name: str
     every_ns: int
@@ -65,7 +68,9 @@ class LinkCost(msgspec.Struct, frozen=True):
 
     @property
     def utilisation(self) -> float:
-        """The fraction of time that the link is busy with device responses, serial transmission and delays."""
+        """The fraction of time that the link is busy with device responses, serial
+        transmission and delays.
+        """
         if self.is_continuous:
             return 1.0
         waiting = self.requests_per_s * self.answer_ns / 1e9 / self.in_flight

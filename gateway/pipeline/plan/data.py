@@ -43,7 +43,10 @@ class RuleData(msgspec.Struct, frozen=True):
 
 
 def data_of(compiled: Compiled, costs: list[LinkCost], *, share: float) -> list[RuleData]:
-    """Estimate the data rate of each rule. `share` is the fraction of values (0 to 1) that change per scan."""
+    """Estimate the data rate of each rule.
+
+    `share` is the fraction of values (0 to 1) that change per scan.
+    """
     site = compiled.site
     periods_ns = periods_of(compiled, costs)
     routes = RuleCompiler(site).routes

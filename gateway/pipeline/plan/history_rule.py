@@ -1,4 +1,6 @@
-"""Selects the points recorded only for history: matched points that no publish rule records in enough detail."""
+"""Selects the points recorded only for history: matched points that no publish rule
+records in enough detail.
+"""
 
 from __future__ import annotations
 
@@ -116,7 +118,9 @@ def recorded(site: Site, history: HistorySection, layouts: Iterable[Layout]) -> 
 
 
 def recorded_at_all(site: Site, layouts: Iterable[Layout]) -> dict[Layout, tuple[int, ...]]:
-    """Return the columns that are journaled in enough detail for history, by any rule and for any duration."""
+    """Return the columns that are journaled in enough detail for history, by any rule
+    and for any duration.
+    """
     history = site.journal.history
     if history is None:
         return dict(recorded(site, HistorySection.model_validate({}), layouts).published)

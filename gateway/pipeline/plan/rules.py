@@ -77,7 +77,10 @@ class RuleCompiler:
         leaving: Mapping[str, tuple[PublishRule, ...]] | None = None,
         leaving_events: Mapping[str, EventRule] | None = None,
     ) -> None:
-        """`leaving` maps streams to removed rules that still have a backlog. The first usable rule applies."""
+        """`leaving` maps streams to removed rules that still have a backlog.
+
+        The first usable rule applies.
+        """
         self._site = site
         self._rules = {**(leaving or {}), **{stream_name(rule): (rule,) for rule in site.publish}}
         self._events = {**(leaving_events or {}), **{rule.stream: rule for rule in site.events}}

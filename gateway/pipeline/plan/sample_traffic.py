@@ -68,7 +68,9 @@ class SampleValues:
 
 
 def flows_of(stream: Stream, periods_ns: Mapping[Layout, float], share: float) -> Iterator[Flow]:
-    """Yield a stream's flows for each layout, assuming that the fraction `share` of values changes per scan."""
+    """Yield a stream's flows for each layout, assuming that the fraction `share` of
+    values changes per scan.
+    """
     policy = stream.policy
     for layout, columns in stream.columns.items():
         period_s = max(periods_ns[layout], policy.min_ns if policy.on is ReportOn.CHANGE else 0) / 1e9

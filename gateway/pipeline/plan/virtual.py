@@ -141,7 +141,9 @@ def _compile_tag(
 
 
 def _type_named(error: ExpressionError, device: str, site: Site) -> ValueType | None:
-    """Return the type of the tag named in an error if expressions do not support that type, otherwise None."""
+    """Return the type of the tag named in an error if expressions do not support that
+    type, otherwise None.
+    """
     named = re.match("the name '([^']+)'", error.found)
     if named is None:
         return None

@@ -70,7 +70,10 @@ class Wear(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def wear(compiled: Compiled, costs: list[LinkCost], *, share: float) -> Wear:
-    """Estimate disk writes. `share` is the fraction of values that change per scan, from 0 to 1 (worst case)."""
+    """Estimate disk writes.
+
+    `share` is the fraction of values that change per scan, from 0 to 1 (worst case).
+    """
     site, layouts = compiled.site, compiled.layouts
     periods_ns = periods_of(compiled, costs)
     streams: list[tuple[str, Stream, int, int]] = []

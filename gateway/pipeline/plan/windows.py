@@ -131,7 +131,10 @@ def _says_the_same(layout: Layout, other: Layout) -> bool:
 def compile_windows(
     site: Site, grouped: Sequence[Grouped], layouts: Iterable[Layout], virtual: VirtualPlan
 ) -> tuple[WindowPlan, list[Problem]]:
-    """Return the window plan and the problems found. `layouts` are all layouts, including those of `grouped`."""
+    """Return the window plan and the problems found.
+
+    `layouts` are all layouts, including those of `grouped`.
+    """
     problems: list[Problem] = []
     layout_index = LayoutIndex(layouts)
     needs = {
@@ -303,7 +306,9 @@ class _Tags:
 
 
 def _lengths(grouped: Sequence[Grouped], virtual: VirtualPlan) -> dict[Layout, float]:
-    """Return the layouts whose values each cover a whole span, with the approximate span length in seconds."""
+    """Return the layouts whose values each cover a whole span, with the approximate
+    span length in seconds.
+    """
     spans = {
         group.layout: float(every_of(group.key.every).about_s) if group.key.every is not None else 1.0
         for group in grouped

@@ -29,7 +29,10 @@ def report_words(
     quality: Quality,
     now_ns: int,
 ) -> str:
-    """Describe whether a value was sent and when it is sent next. Without `standing`, describe only the rule."""
+    """Describe whether a value was sent and when it is sent next.
+
+    Without `standing`, describe only the rule.
+    """
     if policy.on is ReportOn.SCAN:
         return "each time it is read"
     if policy.on is ReportOn.BEND:

@@ -116,7 +116,9 @@ class _PartSample:
     """The components of one part, with the texts of its `health()` attributed to them."""
 
     def __init__(self, name: str, part: Part, *, taken: Container[str]) -> None:
-        """`taken` holds the IDs of other parts' components, since names can clash (a server named "console")."""
+        """`taken` holds the IDs of other parts' components, since names can clash (a
+        server named "console").
+        """
         self.components = [
             msgspec.structs.replace(facts, name=f"{facts.name} ({name})") if facts.id in taken else facts
             for facts in part.components()

@@ -54,7 +54,9 @@ class PointBoard:
         return make
 
     def good_tags(self, views: Sequence[View]) -> Callable[[], dict[str, bool]]:
-        """Return a function, callable from any thread, that maps each point in `views` to whether it is good."""
+        """Return a function, callable from any thread, that maps each point in `views`
+        to whether it is good.
+        """
         scans, now_ns = self._scans, self._clock.monotonic_ns()
 
         def make() -> dict[str, bool]:
@@ -68,7 +70,10 @@ class PointBoard:
         return make
 
     def counts(self, views: Iterable[View]) -> PointCounts:
-        """Count the points by quality level. A layout with uniform quality and time is evaluated only once."""
+        """Count the points by quality level.
+
+        A layout with uniform quality and time is evaluated only once.
+        """
         now_ns = self._clock.monotonic_ns()
         good = uncertain = bad = 0
         for view in views:
@@ -104,7 +109,9 @@ def _every_ns(view: View, scans: Mapping[str, ScanClass]) -> int | None:
 
 
 def _quality(reading: Reading, every_ns: int | None, now_ns: int) -> Quality:
-    """Return a reading's quality, marked stale if it is too old (storage backpressure or an overloaded link)."""
+    """Return a reading's quality, marked stale if it is too old (storage backpressure
+    or an overloaded link).
+    """
     if every_ns is None or not reading.received_ns or is_bad(reading.quality):
         return reading.quality
     if now_ns - reading.monotonic_ns <= stale_after_ns(every_ns):

@@ -43,7 +43,9 @@ class Reports:
             return convert(LinkReport(state=LinkState.DOWN, address=spec.model.peer(), reason=reason))
 
     def levels(self, driver: Reporter, spec: LinkSpec) -> tuple[Level, ...]:
-        """Return a driver's queue levels labelled with its link name, or an empty tuple if the driver fails."""
+        """Return a driver's queue levels labelled with its link name, or an empty tuple
+        if the driver fails.
+        """
         try:
             labelled = tuple([level.of(spec.name) for level in driver.levels()])
             for level in labelled:

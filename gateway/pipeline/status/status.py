@@ -168,7 +168,9 @@ class Status:
         return self._board.points(since, self._hub.image.views(), epoch=self._hub.position[0])
 
     def good_tags(self) -> Callable[[], dict[str, bool]]:
-        """Return a function, callable from any thread, that maps each point to whether it is currently good."""
+        """Return a function, callable from any thread, that maps each point to whether
+        it is currently good.
+        """
         return self._board.good_tags(self._hub.image.views())
 
     def frames(self, link: str, since: int) -> api.Frames | None:

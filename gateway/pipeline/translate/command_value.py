@@ -85,7 +85,10 @@ def value_from_json(point: Point, decoded: Any) -> Value:
 
 
 def value_from_text(point: Point, payload: bytes) -> Value:
-    """Convert a `raw` payload, in the text form that `raw` publishes, to a point's value. Raises `Refused`."""
+    """Convert a `raw` payload, in the text form that `raw` publishes, to a point's value.
+
+    Raises `Refused`.
+    """
     if not payload:
         raise Refused(f"found nothing, expected {_expected(point)}")
     if point.type is ValueType.BYTES:

@@ -358,7 +358,10 @@ def _check(problems: list[Problem], path: Path, make: Any) -> Any:
 
 
 def _moment(text: Leaf | Absent) -> int | None:
-    """Parse an ISO 8601 time into nanoseconds since 1970. Return None if it is invalid or has no time zone."""
+    """Parse an ISO 8601 time into nanoseconds since 1970.
+
+    Return None if it is invalid or has no time zone.
+    """
     try:
         parsed = datetime.fromisoformat(str(text))
     except ValueError:

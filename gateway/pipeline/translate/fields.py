@@ -42,7 +42,9 @@ Piece: TypeAlias = tuple[bytes, Callable[[tuple[Any, ...]], tuple[Any, ...]]]
 
 
 class Template:
-    """A pre-encoded object with slots for per-batch fields, split into the parts before and after the value."""
+    """A pre-encoded object with slots for per-batch fields, split into the parts before
+    and after the value.
+    """
 
     __slots__ = ("_after", "_before", "_encode", "_is_seldom", "_write_time")
 

@@ -168,7 +168,10 @@ def _of_bool(entity: Entity, *, is_written: bool) -> tuple[str, dict[str, Any]]:
 
 
 def _of_labels(entity: Entity, *, is_written: bool) -> tuple[str, dict[str, Any]]:
-    """Return the component and options for an enumerated point. A number without a label is displayed as is."""
+    """Return the component and options for an enumerated point.
+
+    A number without a label is displayed as is.
+    """
     raw = entity.form is Format.RAW
     texts = ", ".join(
         f"{_literal(str(number)) if raw else number}: {_literal(text)}"

@@ -1,4 +1,6 @@
-"""Names and values in InfluxData's line protocol, following "Line protocol" in the InfluxDB v2 documentation."""
+"""Names and values in InfluxData's line protocol, following "Line protocol" in the
+InfluxDB v2 documentation.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +56,9 @@ def field_value(value: Value, *, is_float: bool = False) -> bytes:
 
 
 def representable(value: Value, quality: Quality) -> tuple[Value, Quality]:
-    """Return the value and quality, or None with bad/overflow for an integer outside the signed 64-bit range."""
+    """Return the value and quality, or None with bad/overflow for an integer outside
+    the signed 64-bit range.
+    """
     if isinstance(value, int) and not INTEGER_MIN <= value <= INTEGER_MAX:
         return None, worst(quality, BAD | OVERFLOW)
     return value, quality

@@ -1,4 +1,7 @@
-"""Encodes the values of a batch as JSON in one call. Numbers and booleans look the same in most text formats."""
+"""Encodes the values of a batch as JSON in one call.
+
+Numbers and booleans look the same in most text formats.
+"""
 
 from __future__ import annotations
 

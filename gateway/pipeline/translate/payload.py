@@ -136,7 +136,9 @@ def label_of(point: Point, value: Value) -> str | None:
 
 
 def raw_text(value: Value) -> bytes:
-    """Return the `raw` payload of a sanitised value: true, false, a number or the text; empty if it is bad."""
+    """Return the `raw` payload of a sanitised value: true, false, a number or the text;
+    empty if it is bad.
+    """
     if value is None:
         return RAW_BAD
     if isinstance(value, str):

@@ -123,7 +123,10 @@ class DevicePlan:
     def _values_text(
         self, columns: tuple[int, ...] | None, values: tuple[Value, ...]
     ) -> tuple[bytes, Collection[Value]]:
-        """Return the encoded object of values and the values in it. The encoding is empty if a point repeats."""
+        """Return the encoded object of values and the values in it.
+
+        The encoding is empty if a point repeats.
+        """
         write = self._encoding.encode
         if columns is None:
             published = self._pick(values)

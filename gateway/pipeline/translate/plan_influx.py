@@ -185,7 +185,10 @@ class InfluxPlan:
         return text, rows, NumberTexts(self._layout, published)
 
     def _line(self, batch: Batch, rows: list[Row], *, historical: bool) -> bytes:
-        """Encode rows with the same timestamp as one line. Return empty bytes if there is nothing to write."""
+        """Encode rows with the same timestamp as one line.
+
+        Return empty bytes if there is nothing to write.
+        """
         row_data = Rows(batch, rows, self._layout, write_time=self._write_time, constants=self._constants)
         samples = list(map(influx.representable, row_data.values, row_data.qualities))
         parts: list[bytes] = []
@@ -222,7 +225,10 @@ class InfluxPlan:
         return row_data.column(source)
 
     def _name_lines(self, rule: RuleSpec, *, gateway: str, site: str) -> dict[int, bytes]:
-        """Return the encoded measurement and tags by column. A line with several tags uses its first column."""
+        """Return the encoded measurement and tags by column.
+
+        A line with several tags uses its first column.
+        """
         template = TopicTemplate(rule.measurement, attributes=attribute_names(self._layout))
         heads: dict[int, bytes] = {}
         for column in self._columns if self._is_per_tag else self._columns[:1]:

@@ -71,7 +71,10 @@ class RuleSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def check_rule(rule: RuleSpec, *, attributes: Collection[str] = ()) -> list[Problem]:
-    """Return the problems in a rule that can be detected without points. `attributes` are extra placeholders."""
+    """Return the problems in a rule that can be detected without points.
+
+    `attributes` are extra placeholders.
+    """
     problems = check_match(rule.match) + check_topic(rule.topic, attributes=attributes)
     if rule.format is Format.RAW:
         if not rule.is_per_tag:

@@ -1,4 +1,6 @@
-"""SenML (RFC 8428) names and values for JSON (§5) and CBOR (§6), and parsing of a record as a command (§4.9)."""
+"""SenML (RFC 8428) names and values for JSON (§5) and CBOR (§6), and parsing of a
+record as a command (§4.9).
+"""
 
 from __future__ import annotations
 

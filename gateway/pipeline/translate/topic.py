@@ -97,7 +97,9 @@ class TopicTemplate:
 
 
 def check_topic(text: str, *, attributes: Collection[str] = ()) -> list[Problem]:
-    """Return the problems in a template that can be detected without points, each with the path ("topic",)."""
+    """Return the problems in a template that can be detected without points, each with
+    the path ("topic",).
+    """
     allowed = (*PLACEHOLDERS, *attributes)
     problems: list[Problem] = []
     for match in _PIECE.finditer(text):

@@ -103,7 +103,10 @@ class HistoryAnswer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HistorySource(Protocol):
-    """Runs history queries. Implemented by the running gateway; called from the event loop and never blocks."""
+    """Runs history queries.
+
+    Implemented by the running gateway; called from the event loop and never blocks.
+    """
 
     def wall_ns(self) -> int:
         """Return the gateway's wall-clock time, for relative times such as `-2h`."""

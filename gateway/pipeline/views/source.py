@@ -143,7 +143,10 @@ class BudgetStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UplinkStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """The status of one northbound uplink. `backlog` is journal data that the peer has not yet acknowledged."""
+    """The status of one northbound uplink.
+
+    `backlog` is journal data that the peer has not yet acknowledged.
+    """
 
     name: str
     kind: str
@@ -350,7 +353,10 @@ class Frames(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StatusSource(Protocol):
-    """Provides the status. Implemented by the running gateway; called from the event loop and never blocks."""
+    """Provides the status.
+
+    Implemented by the running gateway; called from the event loop and never blocks.
+    """
 
     def health(self) -> Health:
         """Return whether the gateway is working, with the reasons if it is not."""
@@ -373,11 +379,16 @@ class StatusSource(Protocol):
         ...
 
     def frames(self, link: str, since: int) -> Frames | None:
-        """Return the captured frames of a link with a number above `since`, or None if the link is unknown."""
+        """Return the captured frames of a link with a number above `since`, or None if
+        the link is unknown.
+        """
         ...
 
     def watch_frames(self, link: str, for_ns: int) -> Frames | None:
-        """Capture the frames of a link for `for_ns`; 0 stops the capture. Return None if the link is unknown."""
+        """Capture the frames of a link for `for_ns`; 0 stops the capture.
+
+        Return None if the link is unknown.
+        """
         ...
 
     def families(self) -> tuple[Family, ...]:

@@ -35,7 +35,9 @@ class History(Protocol):
 
 
 class _Together:
-    """Missing ranges that one pass over the journal can fill: same span start, and one time range per device."""
+    """Missing ranges that one pass over the journal can fill: same span start, and one
+    time range per device.
+    """
 
     def __init__(self, first: Missing) -> None:
         self.missing: Final = [first]

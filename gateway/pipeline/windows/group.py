@@ -35,7 +35,10 @@ LOOK_NS: Final = 10 * NS_PER_S  # longest interval between checks for a clock ch
 
 
 class SpanGroup:
-    """Tags with the same `every`, `over` or `while`. Times are wall-clock times unless marked as monotonic."""
+    """Tags with the same `every`, `over` or `while`.
+
+    Times are wall-clock times unless marked as monotonic.
+    """
 
     def __init__(
         self,

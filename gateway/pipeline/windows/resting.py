@@ -150,7 +150,10 @@ class RunningTags:
 
 
 def unpacked(befores: bytes, states: bytes, functions: Sequence[str]) -> list[State]:
-    """Return the complete state of each tag from its packed states. `functions` has each tag's function name."""
+    """Return the complete state of each tag from its packed states.
+
+    `functions` has each tag's function name.
+    """
     older = _unpacked(befores) if befores else repeat(None, len(functions))
     newer = unpack_states(states, places_by_function(functions))
     return [

@@ -37,7 +37,10 @@ NOTHING_TOLD: Final = SpanResult(0, None, 0)
 
 
 class Saved(msgspec.Struct, frozen=True, array_like=True):
-    """The saved state of one tag. `tag` identifies it, and `text` shows whether its definition has changed."""
+    """The saved state of one tag.
+
+    `tag` identifies it, and `text` shows whether its definition has changed.
+    """
 
     tag: str  # tag name within the device
     text: str
@@ -108,7 +111,10 @@ def names_count(number: int, names: Names) -> Count:
 
 
 def count_of(device: str, number: int, saved: Resting | Iterable[Saved]) -> Count:
-    """Return the record for a group's state. Its key contains a space, so it cannot collide with a tag name."""
+    """Return the record for a group's state.
+
+    Its key contains a space, so it cannot collide with a tag name.
+    """
     if isinstance(saved, Resting):
         return Count(f"{device} {number}", RESTING, _packed(msgspec.msgpack.encode(saved)))
     return Count(f"{device} {number}", OVER_TIME, _packed(msgspec.json.encode(list(saved))))
