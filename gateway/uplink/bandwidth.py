@@ -1,11 +1,12 @@
-"""What a line carries, learned from acknowledgements alone.
+"""Estimates the bandwidth of a network link from acknowledgements alone.
 
-Between two acknowledgements the line carried what the second one is about. If that was waiting already when
-the first one was on its way, the line cannot have run empty: the bytes of such times, over the times, are the
-bandwidth. A maximum of short rates would be too high, because acknowledgements come in groups.
+Between two acknowledgements, the link carried the data that the second one covers. If that data was already
+queued while the first one was in transit, the link cannot have been idle. The bandwidth is the bytes of such
+intervals divided by their duration. A maximum of short-term rates would be too high, because acknowledgements
+arrive in bursts.
 
-Where the line always runs empty, only what it carried at least is known. Where it runs empty because the
-receiver takes no more messages at once, what gets through is the bandwidth.
+If the link always drains, only a lower bound is known. If it drains because the receiver limits the messages
+in flight, the throughput counts as the bandwidth.
 """
 
 from __future__ import annotations
@@ -17,42 +18,42 @@ import msgspec
 
 from gateway.core.clock import NS_PER_S
 
-LOOK_BACK_NS: Final = 3 * NS_PER_S  # of the time between acknowledgements
-LOOK_BACK_NS_MIN: Final = NS_PER_S // 2  # less says nothing
-SPAN_NS: Final = 5 * NS_PER_S  # of a line that is always in use and runs empty
-AT_LEAST_NS: Final = 60 * NS_PER_S  # how long such a figure holds
-FASTER: Final = 1.25  # than thought: what was learned before is of another time
-_TOGETHER_NS: Final = 2_000_000  # what is sent within it counts as one block
-_GROUP_NS: Final = 20_000_000  # acknowledgements so soon after the first one belong to it
-_STEP_NS: Final = 20_000_000  # between two moments that are remembered
+LOOK_BACK_NS: Final = 3 * NS_PER_S  # length of the averaging window, as summed time between acknowledgements
+LOOK_BACK_NS_MIN: Final = NS_PER_S // 2  # a shorter window gives no estimate
+SPAN_NS: Final = 5 * NS_PER_S  # measurement period on a link that is in constant use but not saturated
+AT_LEAST_NS: Final = 60 * NS_PER_S  # how long a lower bound stays valid
+FASTER: Final = 1.25  # a rate this many times the estimate discards the old samples
+_TOGETHER_NS: Final = 2_000_000  # data sent within this time counts as one block
+_GROUP_NS: Final = 20_000_000  # acknowledgements within this time of the first belong to one burst
+_STEP_NS: Final = 20_000_000  # minimum interval between stored samples
 _BLOCKS_MAX: Final = 1_024
 
 
 class Bandwidth(msgspec.Struct, frozen=True):
-    """Of one line. 0 bytes: nothing is known yet."""
+    """The estimated bandwidth of a network link. A rate of 0 means unknown."""
 
     bytes_per_s: float = 0.0
-    is_exact: bool = False  # else it is at least so much
+    is_exact: bool = False  # if false, the rate is a lower bound
 
 
 class _Block(msgspec.Struct):
-    """Sent together, as far as it is not acknowledged."""
+    """The unacknowledged part of data that was sent together."""
 
     at_ns: int
-    begin: int  # bytes sent before it
+    begin: int  # offset in the bytes sent on the connection
     end: int
-    messages: int  # that will be acknowledged
+    messages: int  # number of acknowledgements expected
 
 
 class _Span(msgspec.Struct, frozen=True):
-    """Since when, and how much had been sent by then."""
+    """The start time of a measurement period, and the bytes sent up to then."""
 
     at_ns: int
     sent: int
 
 
 class _Window:
-    """What was acknowledged last, and how long that took: sums since the beginning, at some moments."""
+    """A sliding window of samples of cumulative elapsed time and acknowledged bytes."""
 
     def __init__(self) -> None:
         self._sums: Final[deque[tuple[int, int]]] = deque([(0, 0)])  # (ns, bytes)
@@ -83,26 +84,29 @@ class _Window:
 
 
 class BandwidthEstimate:
-    """Of one line. Bytes are counted from the beginning of its connection; times are monotonic."""
+    """The bandwidth estimator of one network link.
+
+    Bytes are counted from the start of the connection. Times are monotonic.
+    """
 
     def __init__(self) -> None:
-        self.latency_ns = 0  # of the line when nothing is queued
-        self.full_ns = 0  # how long it was full, over all connections
+        self.latency_ns = 0  # latency of the idle link
+        self.full_ns = 0  # total time the link was saturated, over all connections
         self._blocks: Final[deque[_Block]] = deque()
-        self._messages = 0  # in them
+        self._messages = 0  # unacknowledged messages in `_blocks`
         self._sent = self._read = 0  # bytes
         self._read_ns = 0
-        self._is_busy = False  # since `_read_ns`
+        self._is_busy = False  # whether data has been queued since `_read_ns`
         self._busy_since_ns = 0
-        self._busy: Final = _Window()  # while the line cannot have run empty
-        self._held_up: Final = _Window()  # while more was to be sent than the receiver takes at once
+        self._busy: Final = _Window()  # samples taken while the link was never idle
+        self._held_up: Final = _Window()  # samples taken while the receiver's in-flight limit blocked sending
         self._is_held_up = False
         self._span = self._next_span = _Span(0, 0)
-        self._least = 0.0  # bytes a second
-        self._least_ns = 0  # when that was seen
+        self._least = 0.0  # lower bound in bytes per second
+        self._least_ns = 0  # when the lower bound was measured
 
     def begin(self, latency_ns: int) -> None:
-        """A new connection; the line may be another one."""
+        """Reset the estimate for a new connection, which may use a different network link."""
         self.latency_ns = latency_ns
         self._blocks.clear()
         self._messages = self._sent = self._read = 0
@@ -112,48 +116,51 @@ class BandwidthEstimate:
         self._least = 0.0
 
     def now(self) -> Bandwidth:
-        """As far as it is known."""
+        """Return the current bandwidth estimate."""
         for window in (self._held_up, self._busy):
             if window.says_something:
                 return Bandwidth(window.bytes_per_s, is_exact=True)
         return Bandwidth(self._least)
 
     def held_up(self, *, is_so: bool) -> None:
-        """Whether more is to be sent than the receiver takes at once."""
+        """Record whether the receiver's in-flight limit is blocking sending."""
         if not is_so:
             self._held_up.clear()
         self._is_held_up = is_so
 
     def sent(self, size_bytes: int, messages: int, now_ns: int) -> None:
-        """Given to the line; `messages` of it will be acknowledged."""
-        begin, self._sent = self._sent, self._sent + size_bytes
+        """Record sent bytes. `messages` is the number of acknowledgements expected for them."""
+        offset, self._sent = self._sent, self._sent + size_bytes
         self._messages += messages
         if not self._blocks:
-            self._span = self._next_span = _Span(now_ns, begin)
+            self._span = self._next_span = _Span(now_ns, offset)
         elif now_ns - self._blocks[-1].at_ns < _TOGETHER_NS or len(self._blocks) >= _BLOCKS_MAX:
             last = self._blocks[-1]
             last.end += size_bytes
             last.messages += messages
             return
-        self._blocks.append(_Block(now_ns, begin, self._sent, messages))
+        self._blocks.append(_Block(now_ns, offset, self._sent, messages))
 
     def acknowledged(self, in_flight: int, now_ns: int) -> None:
-        """So many messages of this connection still wait for it. They come in order (MQTT 5.0 §4.6)."""
-        gone, upto = self._messages - in_flight, self._read
-        while gone > 0 and self._blocks:
+        """Record acknowledgements, given the number of messages still in flight.
+
+        Acknowledgements arrive in order (MQTT 5.0 §4.6).
+        """
+        acked, upto = self._messages - in_flight, self._read
+        while acked > 0 and self._blocks:
             block = self._blocks[0]
-            if block.messages > gone:
-                block.begin += (block.end - block.begin) * gone // block.messages
-                block.messages -= gone
-                self._messages -= gone
+            if block.messages > acked:
+                block.begin += (block.end - block.begin) * acked // block.messages
+                block.messages -= acked
+                self._messages -= acked
                 upto = block.begin
                 break
-            gone -= block.messages
+            acked -= block.messages
             upto = self._drop_first()
         self._has_read(upto, now_ns)
 
     def read(self, upto: int, now_ns: int) -> None:
-        """The far end has read so many bytes of this connection, as a round trip showed."""
+        """Record that a round trip showed that the peer has read `upto` bytes of this connection."""
         while self._blocks and self._blocks[0].end <= upto:
             self._drop_first()
         if self._blocks:
@@ -190,7 +197,7 @@ class BandwidthEstimate:
             self._next_span = _Span(now_ns, self._sent)
 
     def _carried(self, span: _Span, now_ns: int) -> None:
-        """All that was sent since then and has been read went over the line since then: no less fits."""
+        """Update the lower bound from the bytes that were both sent and read during `span`."""
         rate = max(0, self._read - span.sent) * NS_PER_S / max(1, now_ns - span.at_ns)
         if rate >= self._least or now_ns - self._least_ns > AT_LEAST_NS:
             self._least, self._least_ns = rate, now_ns

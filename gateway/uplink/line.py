@@ -1,7 +1,7 @@
-"""How much may be under way on one link: what the line carries in about a second, and no more.
+"""Congestion window that limits the data in flight to what the network link carries in about a second.
 
-What is queued on a slow line delays everything behind it: answers, pings, the next value. So the window
-follows the time that round trips take behind what was sent, as TCP Vegas does.
+Data queued on a slow link delays everything after it: responses, pings and the next value. The window
+therefore adapts to the round-trip time measured after sent data, as in TCP Vegas.
 """
 
 from __future__ import annotations
@@ -14,27 +14,28 @@ import msgspec
 from gateway.core.clock import NS_PER_S
 from gateway.uplink.bandwidth import BandwidthEstimate
 
-BEGIN_BYTES: Final = 4_096  # 4 s of a line of 8 kbit/s
+BEGIN_BYTES: Final = 4_096  # initial window: 4 s at 8 kbit/s
 LEAST_BYTES: Final = 1_024
 MOST_BYTES: Final = 4 * 1024 * 1024
-QUEUE_NS: Final = 1_000_000_000  # wanted wait behind what is under way, beyond the line's own latency
-QUEUE_NS_MIN: Final = 200_000_000  # the same on a fast line, where less would leave it idle at times
-QUEUED_BYTES: Final = 32_768  # between the two: a line that suddenly gets slow has this to carry first
-# A broker with Nagle's algorithm on (Mosquitto as it comes) holds an answer back until our TCP has
-# acknowledged the one before: for one more latency, and a delayed ACK (RFC 1122 §4.2.3.2 and §4.2.3.4).
-DELAYED_ACK_NS: Final = 60_000_000  # 40 ms in Linux, and a little
+QUEUE_NS: Final = 1_000_000_000  # target queueing delay, in addition to the link's latency
+QUEUE_NS_MIN: Final = 200_000_000  # target queueing delay on a fast link; less would sometimes leave it idle
+# target queue size between those two delays; a link that slows down must drain it first
+QUEUED_BYTES: Final = 32_768
+# A broker with Nagle's algorithm enabled (Mosquitto's default) delays a response until our TCP stack has
+# acknowledged the previous one. This adds one latency and a delayed ACK (RFC 1122 §4.2.3.2 and §4.2.3.4).
+DELAYED_ACK_NS: Final = 60_000_000  # 40 ms on Linux, plus a margin
 HELD_NS_MAX: Final = 800_000_000
-HELD_SLACK_NS: Final = 40_000_000  # from where the window stops growing to where it shrinks
-QUICK_NS: Final = QUEUE_NS // 64  # a line that carries a part of the window in this time has room for more
-AT_ONCE_BYTES: Final = 16_384  # that the link has not taken yet: should it become slow, alarms wait behind it
-AT_ONCE_BYTES_MAX: Final = 65_536  # the same where this is a small part of the window
-AT_ONCE_SHARE: Final = 16  # one part in so many
+HELD_SLACK_NS: Final = 40_000_000  # hysteresis between growing and shrinking the window
+QUICK_NS: Final = QUEUE_NS // 64  # a round trip shorter than this shows that the link has spare capacity
+AT_ONCE_BYTES: Final = 16_384  # write buffer limit; if the link slows down, alarms wait for this data
+AT_ONCE_BYTES_MAX: Final = 65_536  # upper limit of the write buffer when the window is large
+AT_ONCE_SHARE: Final = 16  # the write buffer limit is the window divided by this
 MARKS_MAX: Final = 8
-_MARK_BYTES: Final = 256  # for less no round trip is worth its bytes
+_MARK_BYTES: Final = 256  # fewer bytes do not justify the overhead of a round trip
 
 
 class _Mark(msgspec.Struct, frozen=True):
-    """A round trip behind so many bytes."""
+    """A round-trip probe, with the bytes sent and in flight when it started."""
 
     sent: int
     under_way: int
@@ -42,25 +43,25 @@ class _Mark(msgspec.Struct, frozen=True):
 
 
 class Line:
-    """Counts bytes given to one link, and those that round trips showed to have been read."""
+    """The congestion window of one connection. It tracks bytes sent and bytes confirmed by round trips."""
 
     def __init__(self) -> None:
         self.window_bytes = BEGIN_BYTES
         self.bandwidth: Final = BandwidthEstimate()
         self._sent = 0
-        self._read = 0  # of them by the peer, for certain
+        self._read = 0  # bytes that the peer is known to have read
         self._marks: deque[_Mark] = deque()  # at most `MARKS_MAX`
-        self._latency_ns = 0  # of the line when nothing is queued
+        self._latency_ns = 0  # latency of the idle link
         self._narrowed_ns = 0
         self._was_full = False
 
     @property
     def under_way_bytes(self) -> int:
-        """Sent, and perhaps not read yet."""
+        """The number of bytes sent that the peer may not have read yet."""
         return self._sent - self._read
 
     def begin(self, latency_ns: int) -> None:
-        """A new link, whose peer took `latency_ns` for its first answer."""
+        """Reset the window for a new connection whose first response took `latency_ns`."""
         self.window_bytes = max(BEGIN_BYTES, min(self.window_bytes, 4 * BEGIN_BYTES))
         self._sent = self._read = self._narrowed_ns = 0
         self._marks.clear()
@@ -69,7 +70,10 @@ class Line:
         self.bandwidth.begin(latency_ns)
 
     def room_bytes(self) -> int:
-        """Above 0: a message may follow, however large it is. A part of the window, to have marks in it."""
+        """Return how many bytes may be sent now. If positive, one message of any size may be sent.
+
+        The result is limited to a fraction of the window, so that round-trip probes fit in between.
+        """
         left = self.window_bytes - self._sent + self._read
         if left <= 0:
             self._was_full = True
@@ -77,22 +81,22 @@ class Line:
 
     @property
     def at_once_bytes(self) -> int:
-        """How much the link may be given in one turn of the loop, and have not taken yet."""
+        """The maximum number of bytes to buffer for the connection in one event loop iteration."""
         return max(AT_ONCE_BYTES, min(AT_ONCE_BYTES_MAX, self.window_bytes // AT_ONCE_SHARE))
 
     def sent(self, size_bytes: int, now_ns: int, *, messages: int = 0) -> None:
-        """Given to the link; `messages` of it will be acknowledged."""
+        """Record sent bytes. `messages` is the number of acknowledgements expected for them."""
         self._sent += size_bytes
         self.bandwidth.sent(size_bytes, messages, now_ns)
 
     def all_read(self) -> None:
-        """The peer answered everything."""
+        """Record that the peer has acknowledged everything sent."""
         if not self._marks:
             self._read = self._sent
 
     @property
     def wants_mark(self) -> bool:
-        """Whether a round trip should be begun behind what was sent: not where little is under way."""
+        """Whether enough data is in flight to start a round-trip probe."""
         marked = self._marks[-1].sent if self._marks else self._read
         return (
             len(self._marks) < MARKS_MAX
@@ -101,11 +105,14 @@ class Line:
         )
 
     def mark(self, now_ns: int) -> None:
-        """A round trip begins now. They come back in order."""
+        """Record the start of a round-trip probe. Probes complete in order."""
         self._marks.append(_Mark(self._sent, self._sent - self._read, now_ns))
 
     def returned(self, now_ns: int) -> int:
-        """One is back: all that was sent before it has been read. When it began."""
+        """Complete the oldest round-trip probe, adjust the window and return the probe's start time.
+
+        The peer has read everything sent before the probe.
+        """
         if not self._marks:
             return 0
         mark = self._marks.popleft()
@@ -113,10 +120,11 @@ class Line:
         self.bandwidth.read(mark.sent, now_ns)
         took_ns = max(1, now_ns - mark.at_ns)
         self._learn_latency(mark, took_ns)
-        # A broker may hold an answer back so long; on a long line the time to carry a burst adds to it.
+        # A broker may delay a response this long. On a high-latency link, the time to transmit a burst is
+        # added.
         held_ns = min(HELD_NS_MAX, max(self._latency_ns + DELAYED_ACK_NS, self._latency_ns * 5 // 3))
-        wanted_ns = QUEUED_BYTES * took_ns // max(1, mark.under_way)
-        queue_ns = min(QUEUE_NS, max(QUEUE_NS_MIN, held_ns + HELD_SLACK_NS, wanted_ns))
+        target_ns = QUEUED_BYTES * took_ns // max(1, mark.under_way)
+        queue_ns = min(QUEUE_NS, max(QUEUE_NS_MIN, held_ns + HELD_SLACK_NS, target_ns))
         has_room = took_ns < self._latency_ns + max(queue_ns // 2, held_ns)
         fits = mark.under_way * (self._latency_ns + queue_ns) // took_ns
         if took_ns > self._latency_ns + queue_ns:
@@ -126,18 +134,19 @@ class Line:
         elif took_ns < QUICK_NS or (self._was_full and has_room):
             self.window_bytes = min(MOST_BYTES, self.window_bytes + read)
         elif self._was_full and queue_ns == QUEUE_NS:
-            # A line that got slow may also have got longer: then no round trip is ever that quick again.
+            # A link that slowed down may also have a higher latency, so round trips never get as short as
+            # before.
             self.window_bytes = max(self.window_bytes, min(fits, self.window_bytes + read))
         self._was_full = False
         return mark.at_ns
 
     def _learn_latency(self, mark: _Mark, took_ns: int) -> None:
-        """Any round trip can show that it is shorter; only one with nothing queued that it is longer."""
+        """Update the latency. Any round trip can lower it, but only one on an idle link can raise it."""
         latency_ns = min(self._latency_ns, took_ns)
         if mark.under_way <= LEAST_BYTES:
-            known = self.bandwidth.now()
+            estimate = self.bandwidth.now()
             if took_ns > latency_ns + QUEUE_NS:
                 latency_ns = took_ns
-            elif known.is_exact:
-                latency_ns = max(latency_ns, took_ns - int(mark.under_way * NS_PER_S / known.bytes_per_s))
+            elif estimate.is_exact:
+                latency_ns = max(latency_ns, took_ns - int(mark.under_way * NS_PER_S / estimate.bytes_per_s))
         self._latency_ns = self.bandwidth.latency_ns = latency_ns

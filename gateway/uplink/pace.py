@@ -1,4 +1,4 @@
-"""How many messages and bytes a second go to one receiver: as set, or as learned from what it dropped."""
+"""Rate limiting of messages and bytes per second, either configured or adapted to dropped messages."""
 
 from __future__ import annotations
 
@@ -7,14 +7,15 @@ from typing import Final
 from gateway.core.clock import NS_PER_S
 from gateway.core.token_bucket import TokenBucket
 
-ANY: Final = 1 << 40  # messages or bytes: no limit
-_AT_ONCE: Final = 0.05  # of a second's share: with the rest spread, no second ever has more than the rate
-_AFTER_DROPS: Final = 0.8  # of what was taken in a second
+ANY: Final = 1 << 40  # an allowance that stands for no limit
+# burst size as a fraction of the rate; the rest is spread so that no second exceeds the rate
+_AT_ONCE: Final = 0.05
+_AFTER_DROPS: Final = 0.8  # after drops, the rate is this fraction of the peak acknowledged per second
 _NEARLY_ALL: Final = 0.9
 _RAISE_BY: Final = 1.25
 _RAISE_FIRST_NS: Final = 10 * NS_PER_S
 _RAISE_LAST_NS: Final = 600 * NS_PER_S
-_RATE_MAX: Final = 10_000.0  # messages a second from which on nothing is held back
+_RATE_MAX: Final = 10_000.0  # above this many messages per second, the adaptive limit is removed
 
 
 class _Bucket(TokenBucket):
@@ -40,27 +41,31 @@ class _Bucket(TokenBucket):
 
 
 class Pace:
-    """Of one uplink, over all its links."""
+    """The rate limiter of one uplink, across all its connections."""
 
     def __init__(self, *, messages_per_s: int | None = None, bytes_per_s: int | None = None) -> None:
-        """None: no limit is known."""
+        """Initialise the limiter. None means that no limit is configured."""
         self._configured = float(messages_per_s or 0)
         self._messages = _Bucket(self._configured)
         self._bytes = _Bucket(float(bytes_per_s or 0))
-        self._second = 0  # of the clock
-        self._sent = self._taken = 0  # messages in it
-        self._sent_most = self._taken_most = 0  # in a second since the last drop
-        self._rate_before: float | None = None  # that it took nothing at all
+        self._second = 0  # current second of the monotonic clock
+        self._sent = self._taken = 0  # messages sent and acknowledged in that second
+        self._sent_most = self._taken_most = 0  # peaks per second since the last drop
+        # rate to restore once the receiver acknowledges anything again
+        self._rate_before: float | None = None
         self._raise_every_ns = _RAISE_FIRST_NS
         self._raise_ns = 0
 
     @property
     def messages_per_s(self) -> float:
-        """What is sent in a second at most; 0 for any."""
+        """The current limit in messages per second, or 0 for no limit."""
         return self._messages.rate
 
     def allowance(self, now_ns: int) -> tuple[int, int]:
-        """How many messages and bytes may go now; the last message may be larger than what is left."""
+        """Return how many messages and bytes may be sent now.
+
+        The last message may exceed the byte allowance.
+        """
         size_bytes = int(self._bytes.refill(now_ns)) if self._bytes.rate else ANY
         if not self._messages.rate:
             return ANY, size_bytes
@@ -69,7 +74,7 @@ class Pace:
         return int(self._messages.refill(now_ns)), size_bytes
 
     def spend(self, messages: int, size_bytes: int, now_ns: int) -> None:
-        """So many went."""
+        """Record sent messages and bytes."""
         self._begin_second(now_ns)
         self._sent += messages
         self._sent_most = max(self._sent_most, self._sent)
@@ -79,12 +84,12 @@ class Pace:
             self._bytes.spend(size_bytes)
 
     def wait_ns(self) -> int:
-        """How long after the last `allowance` one more may go; 0 where it could then."""
+        """Return the delay after the last `allowance` call until another message may be sent, or 0."""
         return max(self._messages.wait_ns(), self._bytes.wait_ns())
 
     def taken(self, messages: int, now_ns: int) -> None:
-        """The receiver acknowledged so many."""
-        if self._rate_before is not None:  # a quota that was used up, say: that was no matter of the rate
+        """Record that the receiver acknowledged `messages` messages."""
+        if self._rate_before is not None:  # the rate was not the cause; a quota may have been exhausted
             self._messages.set_rate(self._rate_before)
             self._rate_before = None
         self._begin_second(now_ns)
@@ -97,7 +102,9 @@ class Pace:
             self._second, self._sent, self._taken = second, 0, 0
 
     def dropped(self, now_ns: int) -> None:
-        """The receiver dropped some: where it never took what it got in a second, that was too much."""
+        """Record dropped messages, and lower the adaptive rate if the receiver never
+        kept up with the peak.
+        """
         if not self._configured and not self._taken_most:
             if self._rate_before is None:
                 self._rate_before = self._messages.rate
@@ -112,7 +119,7 @@ class Pace:
         self._sent_most = self._taken_most = 0
 
     def forgive(self) -> None:
-        """It had not dropped them, it was slow to say so."""
+        """Remove the adaptive limit, because the receiver was only slow to acknowledge."""
         if not self._configured:
             self._messages.set_rate(0.0)
             self._rate_before = None

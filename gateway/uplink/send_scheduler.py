@@ -1,4 +1,4 @@
-"""Sending in one turn of the loop, however many ask for it; what fails there ends the uplink's `run`."""
+"""Coalesces send requests into one call per event loop iteration. Errors end the uplink's `run`."""
 
 from __future__ import annotations
 
@@ -12,43 +12,43 @@ from gateway.core.clock import Clock
 
 
 class SendScheduler:
-    """Of one uplink. Nothing happens before `begin`."""
+    """Schedules the sending of one uplink. It does nothing until `begin` is called."""
 
     __slots__ = ("_endpoint", "_is_due", "_loop", "_send")
 
     def __init__(self, endpoint: Endpoint, send: Callable[[], None]) -> None:
-        """`send()`: give the session what it takes."""
+        """`send()` passes as many messages to the session as it accepts."""
         self._endpoint: Final = endpoint
         self._send: Final = send
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_due = False
 
     def begin(self) -> None:
-        """The loop runs."""
+        """Bind the scheduler to the running event loop."""
         self._loop = asyncio.get_running_loop()
 
     def ask(self) -> None:
-        """There is something to send: once for all callers of this turn."""
+        """Schedule a send, unless one is already scheduled."""
         if not self._is_due and self._loop is not None:
             self._is_due = True
             self._loop.call_soon(self.send_now)
 
     def send_now(self) -> None:
-        """Send, and write it to the link in this turn of the loop."""
+        """Send immediately and flush the connection."""
         self._is_due = False
         self.guard(self._send)
         self.guard(self._endpoint.flush)
 
     def alarm(self, clock: Clock, fire: Callable[[int], None]) -> DeadlineTimer:
-        """A timer for the uplink, after `begin`."""
+        """Create a timer whose errors end the uplink. Call it after `begin`."""
         assert self._loop is not None
         return DeadlineTimer(
             loop=self._loop, clock=clock, fire=lambda now_ns: self.guard(lambda: fire(now_ns))
         )
 
     def guard(self, work: Callable[[], None]) -> None:
-        """Do it here, where nobody hears an exception: it comes out of `run`, where the supervisor does."""
+        """Call `work`, and forward any exception to the uplink's `run`, where the supervisor sees it."""
         try:
             work()
-        except Exception as error:  # noqa: BLE001 - see above
+        except Exception as error:  # noqa: BLE001 - re-raised from `run`
             self._endpoint.fail(error)

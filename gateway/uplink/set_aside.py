@@ -1,4 +1,4 @@
-"""Records that can never be delivered: set aside and counted, so that they do not block what comes after."""
+"""Counts and logs undeliverable records, which are skipped so that they do not block later ones."""
 
 from __future__ import annotations
 
@@ -10,23 +10,27 @@ from gateway.pipeline.flow.uplink import Counters
 
 _log = logging.getLogger("gateway.uplink")
 
-_LOGGED_MAX: Final = 100  # distinct reasons that are logged, each once
+_LOGGED_MAX: Final = 100  # maximum number of distinct reasons to log, once each
 
 
 class SetAside:
-    """Counts every record, and says the first one of each kind."""
+    """Counts every undeliverable record, and logs the first of each kind."""
 
     def __init__(self, uplink: str, counters: Counters) -> None:
         self._uplink = uplink
         self._counters = counters
         self._logged: set[tuple[object, str]] = set()
 
-    def refused(self, entry: Entry, reason: str, **where: object) -> None:
-        """The far end does not take it. `where`: the rule, say; reasons differ up to their first colon."""
-        if self._is_new((tuple(where.values()), reason.split(":", maxsplit=1)[0])):
+    def refused(self, entry: Entry, reason: str, **context: object) -> None:
+        """Count a record that the peer rejected.
+
+        Keyword arguments, such as the rule, are added to the log. Reasons are compared up to their first
+        colon.
+        """
+        if self._is_new((tuple(context.values()), reason.split(":", maxsplit=1)[0])):
             _log.error(
                 "broker refuses a record for good, it is set aside; the next ones like it are only counted",
-                extra={"uplink": self._uplink, **where, **_place(entry), "reason": reason},
+                extra={"uplink": self._uplink, **context, **_place(entry), "reason": reason},
             )
 
     def count(self) -> None:
@@ -34,7 +38,7 @@ class SetAside:
         self._counters.quarantined += 1
 
     def unsaid(self, entry: Entry, error: Exception) -> None:
-        """A fault of ours: it cannot be written as its rule says."""
+        """Count a record that could not be encoded according to its rule, which is an internal error."""
         if self._is_new((None, type(error).__name__)):
             _log.error(
                 "a record cannot be written as its rule says, it is set aside; the next ones like it are only"

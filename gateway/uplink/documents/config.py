@@ -1,4 +1,4 @@
-"""What users write of an uplink to the gateway's own documents."""
+"""Configuration model of the uplink that publishes to the gateway's document store."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from gateway.config.models import Uplink
 
 
 class DocumentsUplink(Uplink):
-    """Each message becomes a document of type json. In routes, the uplink's name is that of their source."""
+    """An uplink that turns each message into a document of type json.
+
+    Routes use the uplink's name as the source.
+    """
 
     makes_documents: ClassVar[str] = "json"
 

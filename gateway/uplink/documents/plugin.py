@@ -1,4 +1,4 @@
-"""Messages that become documents: values on their way to systems that want documents."""
+"""Uplink plug-in that turns published values into documents, for systems that expect documents."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from gateway.pipeline.flow.uplink import CompileUplink, UplinkPlugin
 
 
 class DocumentsPlugin(UplinkPlugin):
-    """See `gateway.pipeline.flow.uplink`."""
+    """The plug-in of the `documents` uplink. See `gateway.pipeline.flow.uplink` for the contract."""
 
     contract = 1
 

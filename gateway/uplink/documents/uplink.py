@@ -1,4 +1,4 @@
-"""Hands messages to the store of documents, in order, and acknowledges each record once it is there."""
+"""Writes messages to the document store in order, and acknowledges each record once it is stored."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from gateway.uplink.set_aside import SetAside
 
 _log = logging.getLogger("gateway.uplink")
 
-TOGETHER_MAX: Final = 64  # records that are stored with one sync
+TOGETHER_MAX: Final = 64  # maximum number of records stored with one sync
 RETRY_S: Final = 1.0
-TOLD_AFTER: Final = 5  # attempts: at a start and a reload, documents are not served for a moment
+TOLD_AFTER: Final = 5  # failures before a warning: the store is briefly unavailable at startup and reload
 
 
 class DocumentsWriter:
-    """Implements `Uplink`."""
+    """The `Uplink` that writes messages to the document store."""
 
     def __init__(self, name: str, ports: UplinkPorts) -> None:
         self._name: Final = name
@@ -36,20 +36,20 @@ class DocumentsWriter:
         self._refused: Final = SetAside(name, self._counters)
         self._feed: UplinkFeed
         self._trouble = ""
-        self._failures = 0  # attempts in a row
+        self._failures = 0  # consecutive failed attempts
         self._under_way = 0
 
     def connect(self, feed: UplinkFeed) -> None:
-        """As `Uplink.connect`."""
+        """Attach the feed that supplies records and routes."""
         self._feed = feed
         self._queue.connect(feed.lanes)
 
     def wake(self) -> None:
-        """As `Uplink.wake`."""
+        """Wake the writer so that it checks for new records."""
         self._woken.set()
 
     async def run(self) -> None:
-        """As `Uplink.run`."""
+        """Store queued records until cancelled."""
         self._queue.online()
         try:
             while True:
@@ -62,11 +62,11 @@ class DocumentsWriter:
 
     @property
     def is_idle(self) -> bool:
-        """As `Uplink.is_idle`."""
+        """Whether no record is being stored."""
         return not self._under_way
 
     def report(self) -> UplinkReport:
-        """As `Uplink.report`."""
+        """Return the uplink's state and counters."""
         counters = self._counters
         return UplinkReport(
             state=LinkState.DOWN if self._trouble else LinkState.UP,
@@ -80,10 +80,10 @@ class DocumentsWriter:
         )
 
     def levels(self) -> tuple[Level, ...]:
-        """Nothing waits here."""
+        """Return no queue depths, because this uplink buffers nothing."""
         return ()
 
-    # Parts
+    # Helpers
 
     def _take(self) -> list[Entry]:
         entries: list[Entry] = []
@@ -92,13 +92,14 @@ class DocumentsWriter:
         return entries
 
     async def _store(self, entries: list[Entry]) -> None:
-        """Store all of them, the first that there is no room for again and again."""
+        """Store all entries, retrying from the first one that fails until it succeeds."""
         self._under_way = len(entries)
         try:
             while entries:
-                async with asyncio.TaskGroup() as tasks:  # each is put down before it first waits: in order
+                # each task writes before its first await, which keeps the order
+                async with asyncio.TaskGroup() as tasks:
                     stored = [tasks.create_task(self._is_stored(entry)) for entry in entries]
-                done = [one.result() for one in stored]
+                done = [task.result() for task in stored]
                 count = done.index(False) if False in done else len(done)
                 for entry in entries[:count]:
                     entry.acknowledge()
@@ -120,7 +121,7 @@ class DocumentsWriter:
                 for route in self._feed.routes(entry.stream, entry.batch.layout)
                 for message in route.messages(entry.batch, historical=entry.is_historical)
             ]
-        except Exception as error:  # noqa: BLE001 - one record that cannot be written must not stop the next
+        except Exception as error:  # noqa: BLE001 - a record that cannot be encoded must not block the next
             self._refused.unsaid(entry, error)
             return True
         for topic, payload in messages:
@@ -137,18 +138,18 @@ class DocumentsWriter:
 
 
 class CompiledDocuments:
-    """Implements `CompiledUplink`."""
+    """The `CompiledUplink` of a `documents` uplink."""
 
     def __init__(self, site: Site, spec: UplinkSpec) -> None:
         self.made_from: Final = (spec,)
         self._name: Final = spec.name
         self.problems: Final[Sequence[Problem]] = (
             ()
-            # While the section is left out, the messages wait in the journal.
+            # While the `documents` section is skipped, the messages wait in the journal.
             if site.section(DocumentsSpec) is not None or "documents" in site.left_out_sections
             else (Problem(("uplinks", spec.name), "no section documents", "documents, with a route from it"),)
         )
 
     def make_uplink(self, ports: UplinkPorts) -> DocumentsWriter:
-        """As `CompiledUplink.make_uplink`."""
+        """Create the writer for this uplink."""
         return DocumentsWriter(self._name, ports)

@@ -1,6 +1,7 @@
-"""Passwords, certificates and keys, tried before anything is stopped.
+"""Loads and validates passwords, certificates and keys before a reload stops anything.
 
-They are read again for each connection: some expire, and whoever renews them need not tell the gateway.
+The files are reread for each connection, so that expiring credentials can be renewed without notifying the
+gateway.
 """
 
 from __future__ import annotations
@@ -27,22 +28,22 @@ _log = logging.getLogger("gateway.uplink")
 
 
 class Access(msgspec.Struct, frozen=True):
-    """For one uplink. `digest` tells whether the files say something else than before."""
+    """The credentials of one uplink. `digest` changes when the content of the files changes."""
 
     password: bytes | None
     tls: ssl.SSLContext | None
     digest: str
     sas_key: bytes | None = None
-    read_again: Callable[[], Access | None] | None = None  # None where a file cannot be used now
+    read_again: Callable[[], Access | None] | None = None  # returns None if a file is currently unusable
 
 
 def open_access(site: Site, spec: UplinkSpec) -> tuple[Access | None, list[Problem]]:
-    """Read the files that an uplink names; None with every fault found where one cannot be used."""
+    """Read an uplink's credential files. If any is unusable, return None and all problems found."""
     return open_files(site.directory, spec)
 
 
 def open_files(directory: Path, spec: UplinkSpec) -> tuple[Access | None, list[Problem]]:
-    """The same; `directory` is that of the site."""
+    """Read an uplink's credential files like `open_access`, relative to the site's `directory`."""
     model = spec.model
     assert isinstance(model, BrokerUplink)
     problems: list[Problem] = []
@@ -71,8 +72,8 @@ def open_files(directory: Path, spec: UplinkSpec) -> tuple[Access | None, list[P
         contents += files.contents()
         if model.url.is_tls:
             tls = client_context(files)
-    except TlsFault as fault:
-        problems.append(Problem((*spec.path, fault.key), fault.found, fault.expected))
+    except TlsFault as tls_error:
+        problems.append(Problem((*spec.path, tls_error.key), tls_error.found, tls_error.expected))
     if problems:
         return None, problems
     password = secrets.get("password_file")
@@ -81,7 +82,7 @@ def open_files(directory: Path, spec: UplinkSpec) -> tuple[Access | None, list[P
         tls=tls,
         digest=digest(contents),
         sas_key=secrets.get("sas_key_file"),
-        read_again=partial(_read_again, directory, spec),  # not the site: it is replaced by a reload
+        read_again=partial(_read_again, directory, spec),  # do not capture the site: a reload replaces it
     )
     return access, []
 
@@ -97,7 +98,7 @@ def _read_again(directory: Path, spec: UplinkSpec) -> Access | None:
 
 
 class FreshAccess:
-    """An `Opener` that reads the secrets of its uplink again before each connection."""
+    """An `Opener` that rereads the uplink's credentials before each reconnection."""
 
     def __init__(self, access: Access, make: Callable[[Access], Opener], run_in_thread: RunInThread) -> None:
         self.access = access
@@ -108,23 +109,23 @@ class FreshAccess:
 
     @property
     def address(self) -> str:
-        """As `Opener.address`."""
+        """The address of the wrapped opener."""
         return self._opener.address
 
     @property
     def awaited(self) -> str:
-        """As `Opener.awaited`."""
+        """The `Opener.awaited` text of the wrapped opener."""
         return self._opener.awaited
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
-        """As `Opener.open`."""
+        """Open a connection, rereading the credentials unless this is the first attempt."""
         if not self._is_first:
             await self._run_in_thread(self._read_again)
         self._is_first = False
         return await self._opener.open(new_pump)
 
     def release(self) -> None:
-        """As `Opener.release`."""
+        """Release the resources of the wrapped opener."""
         self._opener.release()
 
     def _read_again(self) -> None:

@@ -1,4 +1,4 @@
-"""What a broker's refusal means for whoever has to mend it (MQTT 5.0 §2.4, 3.1.1 §3.2.2.3)."""
+"""Troubleshooting advice for a broker's reason codes (MQTT 5.0 §2.4, 3.1.1 §3.2.2.3)."""
 
 from __future__ import annotations
 
@@ -44,11 +44,11 @@ _ELSEWHERE: Final = frozenset({ReasonCode.USE_ANOTHER_SERVER, ReasonCode.SERVER_
 
 
 def explain(reason: int, reason_string: str, *, client_id: str, server_reference: str = "") -> str:
-    """`not authorized (0x87): what to do`, with the broker's own words where it has some."""
-    said = describe(reason)
+    """Return a text like `not authorized (0x87): advice`, including the broker's reason string if any."""
+    description = describe(reason)
     if reason_string:
-        said = f'{said}, "{reason_string}"'
+        description = f'{description}, "{reason_string}"'
     if reason in _ELSEWHERE:
-        return f"{said}: set url to {server_reference or 'the server that took over'}"
+        return f"{description}: set url to {server_reference or 'the server that took over'}"
     advice = _ADVICE.get(reason, "")
-    return f"{said}: {advice.format(client_id=client_id)}" if advice else said
+    return f"{description}: {advice.format(client_id=client_id)}" if advice else description

@@ -1,4 +1,4 @@
-"""Retained messages that say what there is, for those who configure themselves by them (Home Assistant)."""
+"""Retained discovery messages for consumers that configure themselves from them (Home Assistant)."""
 
 from __future__ import annotations
 
@@ -10,36 +10,41 @@ import msgspec
 from gateway.uplink.mqtt.wire.events import Message
 from gateway.uplink.mqtt.wire.packets import RetainHandling, Subscription
 
-REMOVED_MAX: Final = 10_000  # topics of ours, of another time, that are cleared after one connecting
+REMOVED_MAX: Final = 10_000  # maximum number of our stale topics cleared per connection
 
 
 class Audience(msgspec.Struct, frozen=True):
-    """Who listens: `own` covers every topic that we ever announced on; at `birth` a listener began anew."""
+    """The topics of a discovery consumer.
 
-    own: str  # a filter
-    birth: str  # a topic
-    born: bytes = b"online"  # what stands there then
+    `own` matches every topic that the gateway ever announced on. The consumer reports a restart on `birth`.
+    """
+
+    own: str  # topic filter
+    birth: str  # topic name
+    born: bytes = b"online"  # payload of the birth message
 
 
 class Announcements:
-    """What is to be said, and what of it has not been said yet."""
+    """The current discovery messages, and those that still have to be published."""
 
     def __init__(self, on_birth: Callable[[], None] = lambda: None) -> None:
-        """`on_birth()`: a listener began anew, and knows no value that is not retained."""
+        """`on_birth()` is called when a consumer has restarted and so lost all values that are not retained."""
         self._on_birth = on_birth
         self._wanted: Mapping[str, bytes] = {}
         self._due: dict[str, bytes] = {}  # an empty payload clears a topic
         self._audience: Audience | None = None
 
-    def set(self, wanted: Mapping[str, bytes], audience: Audience | None) -> None:
-        """From now on these are retained, by topic. What is not among them any more is cleared."""
-        self._due |= {topic: b"" for topic in self._wanted if topic not in wanted}
-        self._due |= {topic: one for topic, one in wanted.items() if self._wanted.get(topic) != one}
-        self._wanted = wanted
+    def set(self, messages: Mapping[str, bytes], audience: Audience | None) -> None:
+        """Replace the retained messages, keyed by topic. Topics that are no longer included are cleared."""
+        self._due |= {topic: b"" for topic in self._wanted if topic not in messages}
+        self._due |= {
+            topic: payload for topic, payload in messages.items() if self._wanted.get(topic) != payload
+        }
+        self._wanted = messages
         self._audience = audience
 
     def subscriptions(self) -> tuple[Subscription, ...]:
-        """What the broker keeps of ours, to clear what is of another time, and births."""
+        """Return subscriptions to our retained messages (to clear stale ones) and to birth messages."""
         if self._audience is None:
             return ()
         return (
@@ -48,11 +53,11 @@ class Announcements:
         )
 
     def say_all(self) -> None:
-        """A broker accepted us, or a listener began anew."""
+        """Queue all announcements again, after a connect or a consumer restart."""
         self._due |= self._wanted
 
     def hears(self, message: Message) -> bool:
-        """Whether a message is about announcements; what follows from it is due then."""
+        """Return whether a message concerns announcements, and queue any resulting messages."""
         if self._audience is None:
             return False
         topic = message.topic
@@ -69,7 +74,7 @@ class Announcements:
         return True
 
     def say(self, publish: Callable[..., bool]) -> bool:
-        """As much as `publish` takes; whether that was all."""
+        """Publish pending announcements until `publish` declines. Return whether all were published."""
         while self._due:
             topic = next(iter(self._due))
             if not publish(topic.encode(), self._due[topic], qos=1, retain=True, token=None):
@@ -78,8 +83,8 @@ class Announcements:
         return True
 
 
-def _covers(own: str, topic: str) -> bool:
-    levels, others = own.split("/"), topic.split("/")
+def _covers(topic_filter: str, topic: str) -> bool:
+    levels, others = topic_filter.split("/"), topic.split("/")
     return len(levels) == len(others) and all(
         level in {"+", other} for level, other in zip(levels, others, strict=True)
     )

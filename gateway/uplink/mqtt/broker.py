@@ -1,4 +1,4 @@
-"""How an uplink reaches its broker, whatever it says there."""
+"""Broker connection and session setup that all MQTT-based uplinks share."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from gateway.uplink.mqtt.wire.terms import PACKET_BYTES_MAX, Version
 
 
 def endpoint_of(name: str, model: BrokerUplink, opener: Opener, clock: Clock) -> Endpoint:
-    """The link of an uplink, not open yet."""
+    """Create the endpoint of an uplink without opening it."""
     return Endpoint(
         name,
         opener,
@@ -32,19 +32,22 @@ def endpoint_of(name: str, model: BrokerUplink, opener: Opener, clock: Clock) ->
 
 
 def opener_of(url: BrokerUrl, access: Access) -> Opener:
-    """What opens links to one broker."""
+    """Return an opener for connections to a broker."""
     return TcpOpener(url.address.host, url.address.port, tls=access.tls)
 
 
 def session_of(
     model: BrokerUplink, access: Access, *, client_id: str, will: Will | None, username: str | None = None
 ) -> ClientSession:
-    """A session that begins clean with each link. `client_id`, `username`: where the section has none."""
+    """Create a session that starts clean on each connection.
+
+    `client_id` and `username` are defaults for when the configuration sets none.
+    """
     return ClientSession(
         Settings(
             client_id=model.client_id or client_id,
             version=Version.V5 if model.version == "5" else Version.V311,
-            clean_start=True,  # so that no command waits for us at the broker and ages
+            clean_start=True,  # so that the broker does not queue commands that would go stale
             keep_alive_s=model.keep_alive_ns // 1_000_000_000,
             username=model.username or username,
             password=access.password,
@@ -52,14 +55,15 @@ def session_of(
             in_flight_max=model.max_in_flight,
             outgoing_packet_size_max=model.max_packet_bytes or PACKET_BYTES_MAX,
             is_paced=True,
-            silence_max_s=model.keep_alive_ns / 2e9,  # as a broker gives us 1.5 times (MQTT 5.0 §3.1.2.10)
+            # a broker also allows 1.5 times the keep-alive (MQTT 5.0 §3.1.2.10)
+            silence_max_s=model.keep_alive_ns / 2e9,
             response_timeout_s=model.connect_timeout_ns / 1e9,
         )
     )
 
 
 def arrival_of(message: Message) -> Arrival:
-    """What a message says of its age."""
+    """Return a message's retain flag, duplicate flag and expiry, which indicate its age."""
     expiry_s = message.properties.message_expiry_interval
     return Arrival(
         retained=message.retain,
@@ -81,7 +85,7 @@ def report_of(
     restrictions: str = "",
     remark: str = "",
 ) -> UplinkReport:
-    """`is_connected`: whether the broker takes records on the current link."""
+    """Build an uplink's status report. `is_connected` is whether the broker currently accepts records."""
     state = endpoint.state
     if state is LinkState.UP and not is_connected:
         state = LinkState.CONNECTING

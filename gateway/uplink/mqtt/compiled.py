@@ -1,4 +1,4 @@
-"""From the section of an MQTT uplink to one that runs."""
+"""Builds a runnable MQTT uplink from its configuration."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ from gateway.uplink.pace import Pace
 
 
 def compile_uplink(site: Site, spec: UplinkSpec) -> CompiledMqtt:
-    """Passwords and certificates are read: what is wrong with them is found before anything is stopped."""
+    """Compile an uplink, reading its credentials so that errors are found before anything is stopped."""
     return CompiledMqtt(site, spec, *open_access(site, spec))
 
 
 class CompiledMqtt:
-    """Implements `CompiledUplink`."""
+    """The `CompiledUplink` of an MQTT uplink."""
 
     def __init__(
         self, site: Site, spec: UplinkSpec, access: Access | None, problems: Sequence[Problem]
     ) -> None:
         assert isinstance(spec.model, Model)
-        commands = [(one.model.topic, one.model.qos) for one in site.commands if one.uplink == spec.name]
+        commands = [(rule.model.topic, rule.model.qos) for rule in site.commands if rule.uplink == spec.name]
         topics = FeatureTopics(site).fingerprint(spec.name)
         digest = "" if access is None else access.digest
         self.made_from: Final = (spec, site.name, site.site, digest, tuple(commands), topics)
@@ -47,16 +47,16 @@ class CompiledMqtt:
         self._access: Final = access
 
     def make_uplink(self, ports: UplinkPorts) -> MqttUplink:
-        """The uplink; see `CompiledUplink`."""
+        """Create the MQTT uplink. See `CompiledUplink`."""
         name, model, access = self._name, self._model, self._access
         assert access is not None
         opener = FreshAccess(access, lambda now: opener_of(model.url, now), ports.run_in_thread)
-        is_azure = model.cloud is PRESETS["azure-iot-hub"]  # which knows its clients as devices
+        is_azure = model.cloud is PRESETS["azure-iot-hub"]  # IoT Hub uses the device ID as the client ID
         client_id = model.client_id or (self._gateway[0] if is_azure else f"gateway-{self._gateway[0]}")
         limits = model.limits
         status_topic = model.status_topic(*self._gateway)
-        gone = {"state": "offline", "reason": "connection lost", "gateway": self._gateway[0]}
-        will = Will(topic=status_topic, payload=msgspec.json.encode(gone), qos=1, retain=True)
+        offline_status = {"state": "offline", "reason": "connection lost", "gateway": self._gateway[0]}
+        will = Will(topic=status_topic, payload=msgspec.json.encode(offline_status), qos=1, retain=True)
 
         def password() -> bytes | None:
             key = opener.access.sas_key
@@ -96,14 +96,15 @@ class CompiledMqtt:
 
 
 def _subscriptions(filters: Sequence[tuple[str, int]]) -> list[Subscription]:
-    """What the broker retains is not even asked for, and refused if it comes.
+    """Build the command subscriptions, omitting filters that another filter covers.
 
-    Nor is what another filter finds already: brokers may send such a message once for each.
+    Brokers may deliver a message once per matching filter. Retained messages are not requested, and are
+    rejected if they arrive anyway.
     """
     needed: list[tuple[str, int]] = []
-    for topic, qos in sorted(filters, key=lambda one: -one[1]):
+    for topic, qos in sorted(filters, key=lambda entry: -entry[1]):
         if not any(_finds(other, topic) for other, _ in needed):
-            needed = [one for one in needed if one[1] > qos or not _finds(topic, one[0])]
+            needed = [entry for entry in needed if entry[1] > qos or not _finds(topic, entry[0])]
             needed.append((topic, qos))
     return [
         Subscription(
@@ -114,21 +115,21 @@ def _subscriptions(filters: Sequence[tuple[str, int]]) -> list[Subscription]:
 
 
 def _finds(wider: str, other: str) -> bool:
-    """Whether a filter finds all that another one finds."""
+    """Return whether the filter `wider` matches every topic that `other` matches."""
     first, second = wider.split("/"), other.split("/")
-    if (wider[:1] == "$" or other[:1] == "$") and first[0] != second[0]:  # no wildcard finds these
+    if (wider[:1] == "$" or other[:1] == "$") and first[0] != second[0]:  # wildcards do not match `$` topics
         return False
     if first[-1] == "#" and len(second) >= len(first) - 1:
         first, second = first[:-1], second[: len(first) - 1]
     return len(first) == len(second) and all(
-        one in {"+", two} and two != "#" for one, two in zip(first, second, strict=True)
+        level in {"+", two} and two != "#" for level, two in zip(first, second, strict=True)
     )
 
 
 def _on_command(ports: UplinkPorts, uplink: MqttUplink, message: Message) -> None:
     def acknowledge() -> None:
         uplink.session.acknowledge(message)
-        uplink.flush_soon()  # in one packet with the answer that follows
+        uplink.flush_soon()  # shares a packet with the response that follows
 
     ports.commands.on_message(
         CommandMessage(

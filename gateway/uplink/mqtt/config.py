@@ -1,4 +1,4 @@
-"""What users write for an MQTT uplink."""
+"""Configuration models of the MQTT uplink."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from gateway.config.values import Duration, FileRef, HostPort, Size, Text, durat
 from gateway.core.errors import Problem
 from gateway.uplink.mqtt.presets import PRESETS, Preset, PresetName, counted, preset_of_host, with_preset
 
-_HERE: Final = frozenset({"127.0.0.1", "::1", "localhost"})  # a tunnel, that encrypts
+_HERE: Final = frozenset({"127.0.0.1", "::1", "localhost"})  # assumed to be an encrypting tunnel
 PORTS: Final = {"mqtt": 1883, "mqtts": 8883}  # IANA: mqtt, secure-mqtt
 
 
 class BrokerUrl(msgspec.Struct, frozen=True):
-    """`mqtt://host[:port]` or `mqtts://…` for TLS."""
+    """A broker URL: `mqtt://host[:port]`, or `mqtts://…` for TLS."""
 
     scheme: str
     address: HostPort
@@ -60,7 +60,7 @@ def _version(value: object) -> object:
 
 
 class Backoff(Model):
-    """Waits between attempts to connect. They grow, with some variation."""
+    """Delays between connection attempts. They increase, with some jitter."""
 
     min_ns: Annotated[int, Duration("10ms", "1h")] = Field(
         "1s", validate_default=True, alias="min", description="First wait before connecting again."
@@ -82,7 +82,7 @@ class Limits(Model):
 
 
 class BrokerUplink(Uplink):
-    """How one broker is reached, whatever is said there."""
+    """Connection settings for an MQTT broker, independent of the message format."""
 
     preset: PresetName | None = Field(
         None,
@@ -184,7 +184,7 @@ class BrokerUplink(Uplink):
 
     @property
     def cloud(self) -> Preset | None:
-        """The cloud broker that it is, as written or by the host's name."""
+        """The cloud broker preset, either configured or detected from the host name."""
         return PRESETS.get(self.preset or preset_of_host(self.url.address.host) or "")
 
     def broker(self) -> str | None:
@@ -199,7 +199,7 @@ class BrokerUplink(Uplink):
         cloud, limits = self.cloud, self.limits
         has_shape = cloud is not None and cloud.topics
         if not has_shape and limits.topic_levels is None and limits.topic_bytes is None:
-            return None  # most brokers: there may be very many topics
+            return None  # fast path for most brokers: there may be very many topics
         part = counted(topic)
         levels, size_bytes = part.count("/") + 1, len(part.encode())
         if cloud is not None and cloud.topics and not re.fullmatch(cloud.topics, topic):
@@ -250,7 +250,8 @@ class BrokerUplink(Uplink):
         yield from traffic_problems(self.traffic, self.budget)
         if self.budget is not None:
             yield from (
-                Problem(("budget", *one.path), one.found, one.expected) for one in self.budget.problems()
+                Problem(("budget", *problem.path), problem.found, problem.expected)
+                for problem in self.budget.problems()
             )
         is_named = self.username is not None or self.cloud is PRESETS["azure-iot-hub"]
         if self.password_file is not None and not is_named:
@@ -299,7 +300,7 @@ class MqttUplink(BrokerUplink):
         return 1e9 / self.status_every_ns if self.status else 0.0
 
     def status_topic(self, gateway: str, site: str) -> str:
-        """`status`, filled in; empty where there is none."""
+        """Return the status topic with its placeholders filled in, or an empty string if it is disabled."""
         return (
             "" if self.status is False else self.status.replace("{gateway}", gateway).replace("{site}", site)
         )

@@ -1,4 +1,4 @@
-"""Documents as messages: each is waited for until the broker has it. Until then it is in its own journal."""
+"""Publishes documents as MQTT messages. Each stays in its own journal until the broker acknowledges it."""
 
 from __future__ import annotations
 
@@ -13,40 +13,43 @@ from gateway.uplink.mqtt.wire.session import ClientSession
 
 
 class DocumentMessage:
-    """One of them; it is its token in the session."""
+    """A document to publish. The object also serves as the message's token in the session."""
 
     def __init__(self, topic: bytes, payload: bytes) -> None:
         self.topic: Final = topic
         self.payload: Final = payload
         self.done: Final[asyncio.Future[str | None]] = asyncio.get_running_loop().create_future()
 
-    def settle(self, refusal: str | None = None) -> None:
-        """The broker has it, or will never take it."""
+    def settle(self, rejection: str | None = None) -> None:
+        """Complete the message as acknowledged or, if a reason is given, as permanently rejected."""
         if not self.done.done():
-            self.done.set_result(refusal)
+            self.done.set_result(rejection)
 
     def lose(self, reason: str) -> None:
-        """It is to be sent again, by whoever sent it."""
+        """Fail the message with `LinkError`, so that the sender retries it."""
         if not self.done.done():
             self.done.set_exception(LinkError(reason))
 
 
 class DocumentMessages:
-    """Those of one uplink. Another link begins without them, so that none is sent twice by two hands."""
+    """The pending document messages of one uplink.
+
+    They are dropped on disconnect, so that the session and the sender do not both resend them.
+    """
 
     def __init__(self) -> None:
         self._waiting: Final[deque[DocumentMessage]] = deque()
-        self._suspect: tuple[bytes, bytes] | None = None  # at which the broker closed the connection last
-        self._times = 0  # in a row
+        self._suspect: tuple[bytes, bytes] | None = None  # topic and payload in flight at the last disconnect
+        self._times = 0  # consecutive disconnects with that message in flight
 
     def add(self, topic: bytes, payload: bytes) -> DocumentMessage:
-        """Send it when it is its turn."""
+        """Queue a document for publishing and return its message."""
         message = DocumentMessage(topic, payload)
         self._waiting.append(message)
         return message
 
     def say(self, publish: Callable[..., bool]) -> bool:
-        """As much as `publish` takes; whether that was all."""
+        """Publish queued documents until `publish` declines. Return whether all were published."""
         while self._waiting:
             message = self._waiting[0]
             if not message.done.done() and not publish(
@@ -57,15 +60,15 @@ class DocumentMessages:
         return True
 
     def link_down(self, reason: str, session: ClientSession) -> None:
-        """Take back what was not acknowledged. In 3.1.1 a broker refuses a message by closing the link."""
+        """Withdraw unacknowledged documents. In MQTT 3.1.1 a broker rejects a message by disconnecting."""
         for packet_id, entry in session.unacknowledged().items():
             message = entry[0]
             if not isinstance(message, DocumentMessage):
                 continue
             session.give_up(packet_id)
-            said = message.topic, message.payload
-            self._times = self._times + 1 if said == self._suspect else 1
-            self._suspect = said
+            content = message.topic, message.payload
+            self._times = self._times + 1 if content == self._suspect else 1
+            self._suspect = content
             if reason.startswith(BY_PEER) and self._times >= REFUSED_AFTER:
                 self._suspect = None
                 message.settle("the broker closes the connection each time it gets it")
@@ -74,6 +77,6 @@ class DocumentMessages:
         self.end(reason)
 
     def end(self, reason: str) -> None:
-        """Nothing more is sent now."""
+        """Fail all queued documents with `reason`."""
         while self._waiting:
             self._waiting.popleft().lose(reason)

@@ -1,4 +1,4 @@
-"""Whether a broker lets us in and keeps us, and why it does not."""
+"""Tracks whether a broker accepts and keeps the connection, and diagnoses why it does not."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from gateway.uplink.mqtt.wire.session import ClientSession
 
 _log = logging.getLogger("gateway.uplink")
 
-KEPT_NS: Final = 60_000_000_000  # a link that the broker keeps for so long is no short one
-SHORT_LINKS: Final = 3  # in a row, after which there is a reason
-UNANSWERED_LINKS: Final = 2  # as above
+KEPT_NS: Final = 60_000_000_000  # a connection that lasts this long counts as stable
+SHORT_LINKS: Final = 3  # consecutive short-lived connections before an error is reported
+UNANSWERED_LINKS: Final = 2  # consecutive connections closed before CONNACK, before an error is reported
 UNANSWERED: Final = (
     "it closes the connection before it answers. Either the port wants TLS (mqtts://), or none (mqtt://), or "
     "a certificate of ours; or it does not let this machine in: see its log"
@@ -33,7 +33,7 @@ IMMEDIATE_RECONNECTS_MAX: Final = 200
 
 
 class Entrance:
-    """Drops the link where the broker wants no more of it; says each change once."""
+    """Drops the connection when the broker rejects it, and logs each change of state once."""
 
     def __init__(
         self,
@@ -44,20 +44,20 @@ class Entrance:
         *,
         has_retained_will: bool = False,
     ) -> None:
-        self.refusal = ""  # why the broker does not let us in, or does not keep us
+        self.refusal = ""  # why the broker rejects or closes the connection
         self._uplink = uplink
         self._endpoint = endpoint
         self._session = session
         self._clock = clock
         self._accepted_ns: int | None = None
-        self._short_links = 0  # in a row, that the broker closed
-        self._unanswered_links = 0  # in a row, that were closed before the broker answered
+        self._short_links = 0  # consecutive short-lived connections that the broker closed
+        self._unanswered_links = 0  # consecutive connections closed before the broker responded
         self._unanswered: Final = UNANSWERED_WITH_WILL if has_retained_will else UNANSWERED
         self._immediate_reconnects = 0
-        self._is_unkept = False  # it lets us in, and `refusal` says why it closes again
+        self._is_unkept = False  # the broker accepts connections but closes them; `refusal` says why
 
     def accepted(self) -> None:
-        """The broker lets us in."""
+        """Record that the broker accepted the connection."""
         self._accepted_ns = self._clock.monotonic_ns()
         self._unanswered_links = 0
         if self.refusal and not self._is_unkept:
@@ -65,7 +65,7 @@ class Entrance:
             _log.info("broker accepts us now", extra={"uplink": self._uplink})
 
     def kept(self, now_ns: int) -> None:
-        """Called from time to time while there is a link."""
+        """Clear the failure state once the connection is stable. Call it periodically while connected."""
         if self._accepted_ns is None or now_ns - self._accepted_ns < KEPT_NS:
             return
         self._short_links = self._immediate_reconnects = 0
@@ -74,9 +74,11 @@ class Entrance:
             _log.info("broker keeps the connection now", extra={"uplink": self._uplink})
 
     def lost(self, reason: str, *, is_explained: bool = False, has_forbidden: bool = False) -> None:
-        """The link is gone. In 3.1.1 a broker that closes it has no other way to say why (§4.8).
+        """Handle a lost connection.
 
-        `is_explained` says that a topic or subscription is taken as the cause, which is reported separately.
+        In MQTT 3.1.1, closing it is a broker's only way to report an error (§4.8).
+
+        `is_explained` means that a topic or subscription is the assumed cause, which is reported separately.
         If a forbidden topic was already found (`has_forbidden`), the uplink then reconnects without a delay:
         each further one costs connections, and the allowed topics wait meanwhile.
         """
@@ -104,20 +106,20 @@ class Entrance:
             )
 
     def closed(self, event: Event) -> None:
-        """`Refused`, `Disconnected` or `NoResponse`; anything else changes nothing."""
+        """Drop the connection on a `Refused`, `Disconnected` or `NoResponse` event. Ignore other events."""
         if isinstance(event, Refused | Disconnected):
-            why = explain(
+            explanation = explain(
                 event.reason,
                 event.reason_string,
                 client_id=self._session.client_id,
                 server_reference=event.server_reference,
             )
             if isinstance(event, Refused):
-                self._refused(why)
+                self._refused(explanation)
                 return
             if event.reason == ReasonCode.SESSION_TAKEN_OVER:
-                self._unkept(why)
-            self._endpoint.drop(f"broker disconnects: {why}")
+                self._unkept(explanation)
+            self._endpoint.drop(f"broker disconnects: {explanation}")
         elif isinstance(event, NoResponse):
             waited_s = event.waited_ns / 1e9
             self._endpoint.drop(f"broker is silent: no {event.expected} within {waited_s:.0f} s")

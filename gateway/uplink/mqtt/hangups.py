@@ -1,4 +1,4 @@
-"""Finds the message at which a broker hangs up: MQTT 3.1.1 has no other way to refuse one (§3.3.5)."""
+"""Finds the message that makes a broker disconnect, the only form of rejection in MQTT 3.1.1 (§3.3.5)."""
 
 from __future__ import annotations
 
@@ -12,21 +12,24 @@ K = TypeVar("K")
 
 REFUSED_AFTER: Final = 3  # times that the broker hung up while this message alone was in flight
 BY_PEER: Final = ("closed by peer", "connection reset", "connection closed by peer", "broker disconnects")
-"""How the reasons begin that `link_down` is told when the broker ended the link."""
+"""Prefixes of the reasons passed to `link_down` when the broker closed the connection."""
 HANG_UP: Final = "the broker closes the connection each time it gets it"
 STABLE_NS: Final = 60 * NS_PER_S  # a connection of this age ends a series of hang-ups
-QUIET_NS: Final = 10 * NS_PER_S  # without progress, after which a search ends
+QUIET_NS: Final = 10 * NS_PER_S  # the search ends after this long without progress
 RETRY_NS: Final = 15 * NS_PER_S
 RETRY_MAX_NS: Final = 300 * NS_PER_S
 
 
 class Hangups:
-    """The search over all connections of an uplink. After a hang-up, packets are sent one at a time."""
+    """Searches, across connections, for the message that makes the broker disconnect.
+
+    After a hang-up, packets are sent one at a time.
+    """
 
     def __init__(self) -> None:
         self.is_careful = False
         self._series = 0  # hang-ups without a stable connection between them
-        self._has_found = False  # in this series
+        self._has_found = False  # whether a cause was identified in this series
         self._alone: Entry | None = None  # the only message in flight
         self._suspect: object = None
         self._times = 0
@@ -48,17 +51,17 @@ class Hangups:
         return self._series >= REFUSED_AFTER
 
     def connected(self, now_ns: int) -> None:
-        """Note a new connection."""
+        """Record a new connection."""
         self._connected_ns = self._progress_ns = now_ns
         self._alone = None
 
     def watch(self, alone: Entry | None, now_ns: int) -> None:
-        """Note the only message in flight, while `is_careful`."""
+        """Record the only message in flight, while `is_careful` is set."""
         if alone is not self._alone:
             self._alone, self._progress_ns = alone, now_ns
 
     def taken(self, *, has_more: bool) -> None:
-        """Note an acknowledged value. `has_more`: messages of the last connection are still to be resent."""
+        """Record an acknowledged value. `has_more` means that earlier messages still have to be resent."""
         if not (has_more and self.is_repeated):
             self.is_careful = False
 
@@ -84,7 +87,8 @@ class Hangups:
         if alone is None:
             return False
         token, _, topic, _, payload, _ = alone
-        suspect = topic if token is None else (token, topic, payload)  # each status has another payload
+        # status payloads differ, so compare the topic only
+        suspect = topic if token is None else (token, topic, payload)
         self._times = self._times + 1 if suspect == self._suspect else 1
         self._suspect = suspect
         if self._times < REFUSED_AFTER and not (is_known or self._has_found):
@@ -94,17 +98,17 @@ class Hangups:
 
 
 class Denials(Generic[K]):
-    """Filters, or topics of the uplink's own messages, that the broker refuses, and when to retry them."""
+    """Tracks the filters or internal message topics that the broker rejects, and when to retry them."""
 
     def __init__(self) -> None:
         self.reasons: Final[dict[K, str]] = {}
         self._due_ns: Final[dict[K, int]] = {}
         self._disruptive: Final[set[K]] = set()
-        self._backoff_ns = RETRY_NS  # one for all, because each retry may cost the connection
+        self._backoff_ns = RETRY_NS  # shared by all keys, because each retry may cause a disconnect
         self._disruptive_due_ns = 0
 
     def deny(self, key: K, reason: str, now_ns: int, *, is_disruptive: bool) -> bool:
-        """Record a refusal, and return whether it is new."""
+        """Record a rejection, and return whether it is new."""
         is_new = key not in self.reasons
         self.reasons[key], self._due_ns[key] = reason, now_ns + RETRY_NS
         if is_disruptive:
@@ -114,7 +118,7 @@ class Denials(Generic[K]):
         return is_new
 
     def allow(self, key: K) -> bool:
-        """Forget a refusal, and return whether there was one."""
+        """Remove the rejection of `key`, and return whether there was one."""
         if self.reasons.pop(key, None) is None:
             return False
         del self._due_ns[key]
@@ -123,12 +127,12 @@ class Denials(Generic[K]):
         return True
 
     def retain(self, keys: Container[K]) -> None:
-        """Forget the refusals of all other keys."""
+        """Remove the rejections of all keys that are not in `keys`."""
         for key in [key for key in self.reasons if key not in keys]:
             self.allow(key)
 
     def is_disruptive(self, key: K) -> bool:
-        """Return whether the broker hangs up at a key."""
+        """Return whether using `key` makes the broker disconnect."""
         return key in self._disruptive
 
     def next_due(self, now_ns: int) -> K | None:

@@ -1,4 +1,4 @@
-"""What Home Assistant is told of the points that rules with `home_assistant: true` publish."""
+"""Builds Home Assistant discovery messages for points published by rules with `home_assistant: true`."""
 
 from __future__ import annotations
 
@@ -19,27 +19,30 @@ from gateway.uplink.mqtt.config import MqttUplink
 
 
 def told(site: Site, layouts: Sequence[Layout], uplink: str) -> tuple[dict[str, bytes], Audience | None]:
-    """Retained messages by topic, and who listens to them; none where no rule of the uplink wants that."""
+    """Return the retained discovery messages by topic, and the consumer's topics.
+
+    The result is empty if no rule of the uplink enables discovery.
+    """
     model = site.uplinks[uplink].model
     rules = [rule for rule in site.publish if rule.uplink == uplink and rule.model.home_assistant]
     if not rules or not isinstance(model, MqttUplink):
         return {}, None
     listener = model.home_assistant
-    home = DiscoverySettings(
+    settings = DiscoverySettings(
         prefix=listener.prefix, gateway=site.name, status_topic=model.status_topic(site.name, site.site)
     )
     commands = _command_topics(site, layouts, uplink)
     messages: dict[str, bytes] = {}
     seen: set[str] = set()
     for rule in rules:
-        translator, kept = compile_map(map_of(site, rule)), kept_rule(rule)
+        translator, selection = compile_map(map_of(site, rule)), kept_rule(rule)
         for layout in layouts:
             plan = translator.plan(layout)
             topics = () if plan is None else plan.topics()
-            for column, (topic, _) in zip(kept.columns(layout), topics, strict=True):
+            for column, (topic, _) in zip(selection.columns(layout), topics, strict=True):
                 point = layout.points[column]
                 tag = site.devices[point.device].tags[point.tag].model
-                write, said = tag.write, tag.home_assistant
+                write, overrides = tag.write, tag.home_assistant
                 entity = Entity(
                     point=point,
                     attributes=attributes_of(layout, point),
@@ -50,27 +53,31 @@ def told(site: Site, layouts: Sequence[Layout], uplink: str) -> tuple[dict[str, 
                     command_topic=commands.get(point.name, "") if write else "",
                     low=write.min if write else None,
                     high=write.max if write else None,
-                    state_class=said.state_class if said else None,
-                    device_class=said.device_class if said else None,
+                    state_class=overrides.state_class if overrides else None,
+                    device_class=overrides.device_class if overrides else None,
                 )
-                message = discovery(home, entity)
-                if message is not None and point.name not in seen:  # the first rule shows it
+                message = discovery(settings, entity)
+                # the first rule that publishes a point wins
+                if message is not None and point.name not in seen:
                     messages[message[0]] = message[1]
                 seen.add(point.name)
-    return messages, Audience(own=f"{home.prefix}/+/{home.node}/+/config", birth=listener.birth)
+    return messages, Audience(own=f"{settings.prefix}/+/{settings.node}/+/config", birth=listener.birth)
 
 
 def _field(model: Publish, source: str) -> str:
-    return next((name for name, one in model.fields.items() if one == source), "")
+    return next((name for name, field_source in model.fields.items() if field_source == source), "")
 
 
 def _command_topics(site: Site, layouts: Iterable[Layout], uplink: str) -> dict[str, str]:
-    """Where plain values are taken as commands, by point. Home Assistant does not say when it sent one."""
+    """Return, by point, the command topics that accept bare values.
+
+    Rules with a TTL are excluded, because Home Assistant does not timestamp its commands.
+    """
     topics: dict[str, str] = {}
     for rule in site.commands:
         is_plain = rule.model.format in {"json", "raw"} and rule.model.binary is None
         if rule.uplink == uplink and is_plain and rule.model.rule.ttl_ns is None:
-            wanted = TranslationMap(gateway=site.name, site=site.site, commands=command_spec(rule))
-            for topic, point in compile_map(wanted, layouts).command_topics():
+            command_map = TranslationMap(gateway=site.name, site=site.site, commands=command_spec(rule))
+            for topic, point in compile_map(command_map, layouts).command_topics():
                 topics.setdefault(point, topic.decode())
     return topics

@@ -18,8 +18,9 @@ from gateway.uplink.mqtt.refusals import Refusals
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 from gateway.uplink.mqtt.wire.session import ClientSession
 
-REPLIES_MAX: Final = 1000  # replies that wait for the broker; the oldest is dropped, it is in the audit
-GATHER_NS: Final = 5_000_000  # how long half of the broker's window is waited for, to fill it at once
+REPLIES_MAX: Final = 1000  # maximum queued replies; the oldest is dropped but remains in the audit log
+# how long to wait for half of the broker's window to be free, to send in a batch
+GATHER_NS: Final = 5_000_000
 
 REPLIES: Final = Bound(
     noun="uplink_replies",
@@ -32,7 +33,10 @@ REPLIES: Final = Bound(
 
 
 class MessageSender:
-    """The status and the replies ignore the pace, because commands wait for replies."""
+    """Sends the status, command replies, announcements and documents.
+
+    The status and replies bypass the rate limit, because commands wait for replies.
+    """
 
     def __init__(
         self,
@@ -125,7 +129,7 @@ class MessageSender:
         return True
 
     def _announce(self, topic: bytes, payload: bytes, *, qos: int, retain: bool, token: object) -> bool:
-        """Publish within the budget of the line, because there may be thousands of these messages."""
+        """Publish within the rate and window limits, because there may be thousands of these messages."""
         now_ns = self._clock.monotonic_ns()
         if min(self._flow.budget(now_ns)) <= 0 or self._flow.quota <= 0:
             self._later(now_ns + max(GATHER_NS, self._flow.pace.wait_ns()))

@@ -1,4 +1,4 @@
-"""MQTT: values to topics of a broker, commands from topics."""
+"""MQTT uplink plug-in: publishes values to a broker and receives commands from it."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from gateway.pipeline.flow.uplink import CompileUplink, UplinkPlugin
 
 
 class MqttPlugin(UplinkPlugin):
-    """See `UplinkPlugin`."""
+    """The `UplinkPlugin` for MQTT."""
 
     contract = 1
 
     def model(self) -> type[Uplink]:
-        """As `UplinkPlugin.model`."""
+        """Return the configuration model of the uplink."""
         from gateway.uplink.mqtt.config import MqttUplink
 
         return MqttUplink
 
     def uplink(self) -> CompileUplink:
-        """As `UplinkPlugin.uplink`."""
+        """Return the function that compiles the uplink."""
         from gateway.uplink.mqtt.compiled import compile_uplink
 
         return compile_uplink

@@ -1,4 +1,4 @@
-"""What cloud brokers take, by their own documentation: settings that stand where a user wrote none.
+"""Default settings and limits for cloud brokers, taken from their documentation.
 
 AWS IoT Core: "AWS IoT Core endpoints and quotas", message broker and protocol limits. Azure IoT Hub:
 "Communicate with an IoT hub using the MQTT protocol". EMQX: "Quotas and Limits" of its platform.
@@ -19,13 +19,13 @@ PresetName: TypeAlias = Literal[
 
 
 class Preset(msgspec.Struct, frozen=True, kw_only=True):
-    """One kind of broker."""
+    """The defaults and restrictions of one cloud broker."""
 
     label: str
-    hosts: str  # a pattern: how the names of its hosts end
-    settings: Mapping[str, Any]  # as a user would write them
+    hosts: str  # regular expression for the host name suffix
+    settings: Mapping[str, Any]  # in the format of the configuration file
     needs_password: bool = False
-    topics: str = ""  # a pattern: the only topics that messages may go to
+    topics: str = ""  # regular expression for the allowed topics
     topics_expected: str = ""
 
 
@@ -74,17 +74,19 @@ PRESETS: Final[Mapping[str, Preset]] = {
         label="HiveMQ Cloud", hosts=r"\.hivemq\.cloud", settings={"version": "5"}, needs_password=True
     ),
 }
-_UNLIMITED: Final = re.compile(r"\$aws/rules/[^/]+/")  # AWS IoT Core does not count this part
+_UNLIMITED: Final = re.compile(r"\$aws/rules/[^/]+/")  # AWS IoT Core excludes this prefix from its limits
 
 
 @lru_cache(64)
 def preset_of_host(host: str) -> str | None:
-    """The broker that a host name belongs to."""
-    return next((name for name, one in PRESETS.items() if re.search(f"{one.hosts}$", host.lower())), None)
+    """Return the name of the preset that matches a host name, or None."""
+    return next(
+        (name for name, preset in PRESETS.items() if re.search(f"{preset.hosts}$", host.lower())), None
+    )
 
 
 def with_preset(name: str, written: Mapping[str, Any]) -> dict[str, Any]:
-    """What a user wrote of an uplink, and of the preset what he did not."""
+    """Return the user's uplink settings, with missing ones filled in from the preset."""
     settings = PRESETS[name].settings
     limits = written.get("limits", {})
     merged = {**settings, **written}
@@ -94,5 +96,5 @@ def with_preset(name: str, written: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def counted(topic: str) -> str:
-    """The part of a topic that counts against the limits of a broker."""
+    """Return the part of a topic that counts against a broker's limits."""
     return _UNLIMITED.sub("", topic, count=1)

@@ -1,4 +1,4 @@
-"""Records as messages: written by the publish rules, and given to the session in blocks."""
+"""Encodes records with the publish rules and passes the messages to the session in blocks."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from gateway.pipeline.flow.uplink import Route, Routes
 from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.set_aside import SetAside
 
-AROUND_BYTES: Final = 10  # of a message beside its topic and payload
+AROUND_BYTES: Final = 10  # overhead per message, in addition to topic and payload
 
 
 def compressed(payload: bytes) -> bytes:
-    """As gzip, where that is smaller. Equal payloads stay equal: there is no time in it."""
+    """Return the payload gzipped if that is smaller. The output has no timestamp, so it is deterministic."""
     import gzip
 
     packed = gzip.compress(payload, mtime=0)
@@ -30,7 +30,7 @@ def compressed(payload: bytes) -> bytes:
 
 
 class _Block(msgspec.Struct, eq=False, gc=False):
-    """Messages that one rule makes of one record, and how many of them went."""
+    """The messages that one rule produces for one record, and how many have been sent."""
 
     entry: Entry
     route: Route
@@ -44,26 +44,26 @@ def _no_routes(_stream: str, _layout: Layout) -> Sequence[Route]:
 
 
 class RecordSender:
-    """Of one uplink. Messages of a record and a rule have one token: `(entry, rule)`."""
+    """Sends the records of one uplink. Messages of one record and rule share the token `(entry, rule)`."""
 
     def __init__(
         self, session: ClientSession, feed: DeliveryQueue, set_aside: SetAside, store: RefusedStore | None
     ) -> None:
         self.routes: Routes = _no_routes
-        self.qos_min = 0  # 1 while the cause of hang-ups is searched: that needs acknowledgements
+        self.qos_min = 0  # 1 during the search for the cause of hang-ups, which needs acknowledgements
         self.refused_topics: Final[Collection[bytes]] = () if store is None else store.topics
         self._store: Final = store
         self._past: tuple[Entry, Route, dict[tuple[bytes, bytes], bytes]] | None = None  # see `_as_past`
         self._session: Final = session
         self._feed: Final = feed
         self._set_aside: Final = set_aside
-        self._blocks: deque[_Block] = deque()  # of the records being sent
-        self._last = (0, 1, 1)  # values of a record that went at once, its messages and bytes
-        self._overtaking: Final[dict[bytes, Position]] = {}  # by topic: the newest live value
+        self._blocks: deque[_Block] = deque()  # blocks of the records being sent
+        self._last = (0, 1, 1)  # value, message and byte counts of the last block sent in one call
+        self._overtaking: Final[dict[bytes, Position]] = {}  # by topic: position of the newest live value
 
     @property
     def is_idle(self) -> bool:
-        """Whether all messages of the last record went."""
+        """Whether all messages of the current records have been sent."""
         return not self._blocks
 
     @property
@@ -72,14 +72,14 @@ class RecordSender:
         return bool(self._blocks) and self._blocks[0].is_urgent
 
     def fitting(self, messages: int, room_bytes: int) -> int:
-        """How many values are likely to go with so many messages and bytes; at least one."""
+        """Estimate how many values fit in the given message and byte budget. Return at least 1."""
         values, of_messages, of_bytes = self._last
         return max(1, min(messages * values // of_messages, room_bytes * values // of_bytes))
 
     def begin(self, entries: Sequence[Entry]) -> None:
-        """Write the messages of records, to be sent next: the rest of another one comes behind them.
+        """Encode records and queue their messages ahead of any partly sent record.
 
-        A record that no rule wants any more is done.
+        A record that no longer matches any rule is acknowledged at once.
         """
         blocks: list[_Block] = []
         for entry in entries:
@@ -92,7 +92,8 @@ class RecordSender:
                             messages = [(topic, compressed(payload)) for topic, payload in messages]
                         blocks.append(_Block(entry, route, messages, is_urgent))
                         entry.waiting += len(messages)
-            except Exception as error:  # noqa: BLE001 - one record that cannot be said must not silence the next
+            # a record that cannot be encoded must not block the next
+            except Exception as error:  # noqa: BLE001
                 del blocks[before:]
                 entry.waiting = 0
                 self._set_aside.unsaid(entry, error)
@@ -101,12 +102,15 @@ class RecordSender:
         self._blocks.extendleft(reversed(blocks))
 
     def send(self, messages: int, room_bytes: int) -> tuple[int, int, bool]:
-        """Send at most so many of what is begun. How many went, their bytes, whether they are confirmed."""
+        """Send queued messages within the given limits.
+
+        Return the number sent, their size in bytes, and whether they will be acknowledged.
+        """
         block, server = self._blocks[0], self._session.server
         entry, route = block.entry, block.route
         qos = route.qos if route.qos <= server.maximum_qos else server.maximum_qos  # noqa: FURB136 - quicker
         qos = qos or min(self.qos_min, server.maximum_qos)
-        # What is kept is what is true now.
+        # A retained message must be the current value, so history is not retained.
         retain = route.retain and server.retain_available and entry.batch.cause is not Cause.HISTORY
         waiting = block.messages[block.sent : block.sent + messages]
         store = self._store if self.refused_topics else None
@@ -131,7 +135,7 @@ class RecordSender:
         return count, size_bytes, qos > 0
 
     def divert(self) -> bool:
-        """Store the next messages while their topics are held. Return whether there were any."""
+        """Move the next messages to the store while their topics are paused. Return whether any were moved."""
         assert self._store is not None
         block = self._blocks[0]
         before = block.sent
@@ -188,13 +192,14 @@ class RecordSender:
         return self._past[2]
 
     def forget(self, entry: Entry) -> None:
-        """Nothing more of it: the record is sent again from its beginning."""
+        """Discard the queued messages of a record that will be resent from its start."""
         self._blocks = deque(block for block in self._blocks if block.entry is not entry)
 
     def _is_newest(self, topic: bytes, entry: Entry) -> bool:
-        """Whether nothing newer went there: live values overtake a backlog that may have the last change.
+        """Return whether no newer value was sent to `topic`.
 
-        After a restart nothing is known, and each point is told anew.
+        Live values overtake the backlog, which may nevertheless hold the latest change. After a restart this
+        state is lost, and every point is published again.
         """
         if entry.is_historical:
             return self._overtaking.get(topic, entry.position) <= entry.position

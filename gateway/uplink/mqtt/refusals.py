@@ -1,4 +1,4 @@
-"""Handles each message that a broker refuses, whether by a reason code, by silence or by hanging up."""
+"""Handles messages that a broker rejects by a reason code, by not acknowledging or by disconnecting."""
 
 from __future__ import annotations
 
@@ -21,22 +21,23 @@ from gateway.uplink.mqtt.wire.session import ClientSession
 
 _log = logging.getLogger("gateway.uplink")
 
-OWN_TOPICS_MAX: Final = 1_000  # refused topics of own messages that are remembered; the oldest is forgotten
+OWN_TOPICS_MAX: Final = 1_000  # maximum rejected internal topics tracked; the oldest is evicted
 _OF_THE_TOPIC: Final = frozenset({ReasonCode.NOT_AUTHORIZED, ReasonCode.TOPIC_NAME_INVALID})
 _HANG_UP: Final = Rejection(HANG_UP, RefusalScope.UNKNOWN, is_disruptive=True)
 
 
 class OwnRetry(msgspec.Struct, frozen=True):
-    """The token of an own message (status, announcement, reply) whose topic was refused before."""
+    """The token of an internal message (status, announcement, reply) whose topic was rejected before."""
 
     topic: bytes
 
 
 class Refusals:
-    """Values and alarms go to the store of refused messages, and documents back to their queue.
+    """Handles rejected messages.
 
-    Of the uplink's own messages, the last retained one of each topic is kept in memory and retried. Replies
-    to commands are not: they would be out of date, and their results are in the audit file.
+    Values and alarms go to the store of rejected messages, and documents back to their queue. For the
+    uplink's internal messages, the last retained one of each topic is kept in memory and retried. Replies to
+    commands are not retried: they would be out of date, and their results are in the audit file.
     """
 
     def __init__(
@@ -58,18 +59,19 @@ class Refusals:
         self._subscriptions: Final = subscriptions
         self._store: Final = store
         self._refused: Final = session.record_refusals()
-        self._retained: Final[dict[bytes, bytes]] = {}  # payloads of own topics that are refused
+        # last retained payload of each rejected internal topic
+        self._retained: Final[dict[bytes, bytes]] = {}
 
     def describe(self) -> str:
-        """Return the refused subscriptions and own topics for the status, or an empty string."""
-        own = self.own.describe("the topic", lambda topic: topic.decode(errors="replace"))
-        return "; ".join(filter(None, (self._subscriptions.describe(), own)))
+        """Describe the rejected subscriptions and internal topics for the status, or return an empty string."""
+        topics = self.own.describe("the topic", lambda topic: topic.decode(errors="replace"))
+        return "; ".join(filter(None, (self._subscriptions.describe(), topics)))
 
     def handle(self, event: Rejected | TooLarge) -> None:
         """Handle a refusal that the session reports."""
         if isinstance(event, TooLarge):
-            found = f"{event.size_bytes} bytes, the broker takes {event.limit_bytes}"
-            rejection = Rejection(f"payload too large: found {found}")
+            detail = f"{event.size_bytes} bytes, the broker takes {event.limit_bytes}"
+            rejection = Rejection(f"payload too large: found {detail}")
         else:
             reason = describe(event.reason)
             if not isinstance(event.token, DocumentMessage):  # the broker may quote a patient's data
@@ -79,7 +81,7 @@ class Refusals:
         self.refuse(self._refused.popleft(), rejection)
 
     def refuse(self, message: Entry, rejection: Rejection | None, *, in_flight: int = 1) -> None:
-        """Take over a message that has left the session. `rejection` is None if its topic is held."""
+        """Handle a message that was removed from the session. `rejection` is None if its topic is paused."""
         token, first, topic, _, payload, _ = message
         if isinstance(token, tuple):
             entry, rule = token
@@ -118,10 +120,10 @@ class Refusals:
         self._withdraw(culprit, [message for message in messages if message[2] == culprit[2]])
         return True
 
-    # Own messages
+    # Internal messages: status, announcements and replies
 
     def withhold(self, topic: bytes, payload: bytes, *, retain: bool) -> bool:
-        """Return whether a message to a refused own topic must not be sent now."""
+        """Return whether an internal message must be withheld because its topic is rejected."""
         if topic not in self._retained and not self.own.is_disruptive(topic):
             return False
         if retain:
@@ -129,7 +131,7 @@ class Refusals:
         return True
 
     def retry_own(self, publish: Callable[..., bool], now_ns: int) -> None:
-        """Retry one refused own topic if that is due. Call it every second while connected."""
+        """Retry one rejected internal topic if it is due. Call it every second while connected."""
         topic = self.own.next_due(now_ns) if self.own.reasons else None
         if topic is None:
             return
@@ -139,7 +141,7 @@ class Refusals:
             self.own.allow(topic)
 
     def own_accepted(self, topic: bytes) -> None:
-        """Send to a topic as usual again."""
+        """Resume normal publishing to an internal topic that the broker accepts again."""
         self._retained.pop(topic, None)
         if self.own.allow(topic):
             name = topic.decode(errors="replace")

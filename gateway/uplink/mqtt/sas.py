@@ -1,7 +1,7 @@
-"""Shared access signatures: the passwords of Azure IoT Hub, made from a device's key.
+"""Shared access signatures: the passwords for Azure IoT Hub, derived from a device key.
 
-"Control access to IoT Hub with Shared Access Signatures": the signature is the HMAC-SHA256 of the resource
-and the time it ends, with the key, all in Base64.
+See "Control access to IoT Hub with Shared Access Signatures". The signature is the HMAC-SHA256 of the
+resource and the expiry time. Key and signature are Base64-encoded.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from typing import Final
 from urllib.parse import quote
 
 LIFETIME_S: Final = 3600
-RENEW_BEFORE_S: Final = 300  # the end, for clocks that differ
+RENEW_BEFORE_S: Final = 300  # margin before expiry, to allow for clock skew
 API_VERSION: Final = "2021-04-12"
 
 
 def key_of(content: bytes) -> bytes:
-    """The key in a file that holds it in Base64, or the device's connection string. Raises `ValueError`."""
+    """Parse a Base64 key or a device connection string and return the key. Raises `ValueError`."""
     text = content.decode("utf-8-sig", errors="replace").strip()
-    if found := re.search(r"(?:^|;)\s*SharedAccessKey=([^;]+)", text, re.IGNORECASE):
-        text = found[1].strip()
+    if match := re.search(r"(?:^|;)\s*SharedAccessKey=([^;]+)", text, re.IGNORECASE):
+        text = match[1].strip()
     try:
         key = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
@@ -34,12 +34,12 @@ def key_of(content: bytes) -> bytes:
 
 
 def user_name(host: str, client_id: str) -> str:
-    """Of a device; modules have the client id DEVICE/MODULE."""
+    """Return the MQTT user name of a device. Modules have the client ID DEVICE/MODULE."""
     return f"{host}/{client_id}/?api-version={API_VERSION}"
 
 
 def token(key: bytes, *, host: str, client_id: str, now_s: int) -> bytes:
-    """A password that ends in `LIFETIME_S`."""
+    """Return a SAS token that expires after `LIFETIME_S`."""
     device, _, module = client_id.partition("/")
     resource = quote(f"{host}/devices/{device}" + (f"/modules/{module}" if module else ""), safe="")
     end_s = now_s + LIFETIME_S

@@ -14,7 +14,7 @@ from gateway.uplink.mqtt.wire.session import ClientSession
 
 _log = logging.getLogger("gateway.uplink")
 
-REFUSED_AFTER: Final = 2  # hang-ups at a request for this filter alone
+REFUSED_AFTER: Final = 2  # hang-ups on subscribing to a single filter before it counts as rejected
 
 
 class Subscriptions:
@@ -23,20 +23,21 @@ class Subscriptions:
     def __init__(
         self, uplink: str, session: ClientSession, filters_max: int, *, optional: Collection[str] = ()
     ) -> None:
-        """A refusal of an `optional` filter is no finding. After a hang-up they are no longer requested."""
+        """Rejections of `optional` filters are not reported. After a hang-up they are no longer requested."""
         self._optional: Final = optional
         self._omitted: Collection[str] = ()
         self.denied: Final = Denials[str]()
         self._uplink: Final = uplink
         self._session: Final = session
         self._filters_max = filters_max
-        self.is_searching = False  # the broker hung up at a request, and not all filters are settled yet
-        self.deferred: Final[list[Subscription]] = []  # each may cost the connection; see `resume`
+        # the broker disconnected on a SUBSCRIBE, and some filters are still untested
+        self.is_searching = False
+        self.deferred: Final[list[Subscription]] = []  # each may cause a disconnect; see `resume`
         self._accepted: set[str] = set()
         self._wanted: dict[str, Subscription] = {}
         self._queued: list[Subscription] = []
         self._requested: tuple[Subscription, ...] = ()
-        self._suspect = ("", 0)  # a filter, and the hang-ups at it
+        self._suspect = ("", 0)  # the suspected filter and its number of hang-ups
 
     @property
     def is_pending(self) -> bool:
@@ -54,8 +55,12 @@ class Subscriptions:
         self._enqueue(subscriptions)
         self._accepted.intersection_update(self._wanted)
         if defer and self.is_searching:
-            self.deferred.extend(wanted for wanted in self._queued if wanted.filter not in self._accepted)
-            self._queued = [wanted for wanted in self._queued if wanted.filter in self._accepted]
+            self.deferred.extend(
+                subscription for subscription in self._queued if subscription.filter not in self._accepted
+            )
+            self._queued = [
+                subscription for subscription in self._queued if subscription.filter in self._accepted
+            ]
         self._request_next(now_ns)
         self.denied.retain(self._wanted)
 
@@ -66,7 +71,7 @@ class Subscriptions:
         self._request_next(now_ns)
 
     def add(self, subscriptions: Iterable[Subscription], now_ns: int) -> None:
-        """Subscribe to further filters, except those that would cost the connection."""
+        """Subscribe to more filters, except those known to cause a disconnect."""
         self._enqueue(subscriptions)
         self._request_next(now_ns)
 

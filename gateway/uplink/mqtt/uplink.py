@@ -1,4 +1,4 @@
-"""One MQTT broker: records from the outboxes out, commands in, a status topic that tells the truth."""
+"""The uplink to one MQTT broker: publishes records, receives commands and maintains a status topic."""
 
 from __future__ import annotations
 
@@ -48,11 +48,11 @@ __all__ = ["GATHER_NS", "REPLIES_MAX", "STATUS_EVERY_NS", "Announcing", "MqttUpl
 
 STATUS_EVERY_NS: Final = 60_000_000_000
 PROBE_AFTER_NS: Final = 5_000_000_000  # the longest that a backlog defers the search for forbidden filters
-GATHERED_MIN: Final = 32  # acknowledgements under way, each of which may come by itself
-GATHER_READING_S: Final = 0.002  # how long they are left to come, to be read in one piece
+GATHERED_MIN: Final = 32  # messages in flight from which acknowledgements are read in batches
+GATHER_READING_S: Final = 0.002  # how long to let acknowledgements accumulate before reading them
 
 Announcing: TypeAlias = Callable[[UplinkFeed], tuple[Mapping[str, bytes], Audience | None]]
-"""Retained messages by topic that tell of what is published, and who listens to them."""
+"""A function that returns the retained discovery messages by topic, and the consumer's topics."""
 
 
 def _nothing_announced(_feed: UplinkFeed) -> tuple[Mapping[str, bytes], Audience | None]:
@@ -60,7 +60,7 @@ def _nothing_announced(_feed: UplinkFeed) -> tuple[Mapping[str, bytes], Audience
 
 
 class MqttUplink:
-    """Implements `Owner` and `Uplink`. What the broker does not take waits in the journal."""
+    """The MQTT implementation of `Owner` and `Uplink`. Unacknowledged records remain in the journal."""
 
     def __init__(
         self,
@@ -84,20 +84,18 @@ class MqttUplink:
         announcing: Announcing = _nothing_announced,
         refused: RefusedStore | None = None,
     ) -> None:
-        """`status()`: what the status topic says besides. An empty `status_topic`: there is none.
+        """Initialise the uplink.
 
-        `password()`: of the connection that is made now, where it is another one each time. There is a new
-        connection when `password_ends_ns` are over.
-
-        `tell_again()`: a listener needs values once more.
-
-        `caught_up()` is called when a backlog is through, and again while it says False.
+        `status()` returns additional fields for the status message. An empty `status_topic` disables it.
+        `password()` returns the password for a new connection, if it differs each time. The uplink reconnects
+        after `password_ends_ns`. `tell_again()` is called when a consumer needs all values republished.
+        `caught_up()` is called once a backlog has been sent, and repeatedly while it returns False.
         """
         self.name: Final = name
         self.endpoint: Final = endpoint
         self.session: Final = session
         self.counters: Final = Counters()
-        self.rule_counts: Final[dict[int, int]] = {}  # messages acknowledged or set aside, by rule
+        self.rule_counts: Final[dict[int, int]] = {}  # messages acknowledged or dead-lettered, by rule
         self._entrance: Final = Entrance(name, endpoint, session, clock, has_retained_will=bool(status_topic))
         self._set_aside: Final = SetAside(name, self.counters)
         self._clock = clock
@@ -151,29 +149,29 @@ class MqttUplink:
             later=self._later,
             caught_up=caught_up,
         )
-        self._asked_ns = 0  # when CONNECT went
+        self._asked_ns = 0  # when CONNECT was sent
         self._is_connected = False
         self._is_v5 = is_v5
-        self._alarm: DeadlineTimer | None = None  # to look at what is in flight
-        self._soon: DeadlineTimer | None = None  # to send what had to wait
+        self._alarm: DeadlineTimer | None = None  # timer for the periodic check of messages in flight
+        self._soon: DeadlineTimer | None = None  # timer for deferred sending
 
-    # Life
+    # Lifecycle
 
     def connect(self, feed: UplinkFeed) -> None:
-        """As `Uplink.connect`."""
+        """Attach the feed's outboxes and routes, and update the discovery messages."""
         self.connect_outboxes(feed.lanes, feed.routes)
         self.announce(*self._announcing(feed))
 
     def connect_outboxes(self, lanes: Sequence[Sequence[Outbox]], routes: Routes) -> None:
-        """What to send, the most urgent lane first, and what becomes of it."""
+        """Attach the outboxes, most urgent lane first, and the routes that encode their records."""
         self._records.routes = routes
         self._values.is_drained = False
         self._feed.connect(lanes)
 
-    def announce(self, wanted: Mapping[str, bytes], audience: Audience | None) -> None:
-        """Keep these retained at the broker, by topic, and none of ours besides."""
+    def announce(self, messages: Mapping[str, bytes], audience: Audience | None) -> None:
+        """Retain these discovery messages at the broker, keyed by topic, and clear our other ones."""
         before = self._announcements.subscriptions()
-        self._announcements.set(wanted, audience)
+        self._announcements.set(messages, audience)
         if self._is_connected and self._announcements.subscriptions() != before:
             self._subscriptions.add(
                 self._adapted(self._announcements.subscriptions()), self._clock.monotonic_ns()
@@ -181,11 +179,11 @@ class MqttUplink:
         self.wake()
 
     def outboxes(self) -> list[Outbox]:
-        """All of them."""
+        """Return the outboxes of all lanes."""
         return self._feed.outboxes()
 
     async def run(self) -> None:
-        """Keep the link open until cancelled; what the broker acknowledged by then is known."""
+        """Maintain the connection until cancelled. Acknowledgements received by then are recorded."""
         self._turn.begin()
         self._alarm = self._turn.alarm(self._clock, self._look)
         self._soon = self._turn.alarm(self._clock, lambda _now_ns: self._turn.send_now())
@@ -197,52 +195,55 @@ class MqttUplink:
             self._documents.end("the uplink ends")
 
     def wake(self) -> None:
-        """An outbox has something: send it in this turn of the loop, once for all callers."""
+        """Schedule sending because an outbox has new records.
+
+        Calls in one event loop iteration are coalesced.
+        """
         self._values.is_drained = False
         self.flush_soon()
 
     def flush_soon(self) -> None:
-        """An answer or acknowledgement waits: send it in this turn of the loop, together with others."""
+        """Schedule queued replies and acknowledgements to be sent together in this event loop iteration."""
         if self._is_connected:
             self._turn.ask()
 
     @property
     def is_connected(self) -> bool:
-        """Whether the broker accepted us on the current link."""
+        """Whether the broker has accepted the current connection."""
         return self._is_connected
 
     @property
     def refusal(self) -> str:
-        """Why the broker does not let us in; else empty."""
+        """The reason why the broker rejects the connection, or an empty string."""
         return self._entrance.refusal
 
     @property
     def in_flight(self) -> int:
-        """Messages sent and not acknowledged."""
+        """The number of messages sent but not acknowledged."""
         return self.session.in_flight
 
     @property
     def in_flight_max(self) -> int:
-        """How many the broker allows."""
+        """The maximum number of messages in flight that the broker allows."""
         return self.session.server.receive_maximum
 
     @property
     def strays(self) -> int:
-        """Acknowledgements of nothing that was sent."""
+        """The number of acknowledgements that matched no sent message."""
         return self.session.strays
 
     @property
     def bandwidth(self) -> Bandwidth:
-        """What the line carries, as far as it is known."""
+        """The estimated bandwidth of the network link."""
         return self._flow.line.bandwidth.now()
 
     @property
     def is_idle(self) -> bool:
-        """Whether all that was handed over has been acknowledged."""
+        """Whether all messages have been sent and acknowledged."""
         return self._records.is_idle and not self._messages.replies and not self.session.in_flight
 
     def report(self) -> UplinkReport:
-        """As `Uplink.report`."""
+        """Return the uplink's state and counters."""
         return report_of(
             self.endpoint,
             self.session,
@@ -256,7 +257,7 @@ class MqttUplink:
         )
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the depths and limits of the uplink's queues."""
         return (
             REPLIES.at(len(self._messages.replies), REPLIES_MAX, self.counters.replies_dropped),
             IN_FLIGHT.at(self.in_flight, self.in_flight_max),
@@ -264,29 +265,29 @@ class MqttUplink:
         )
 
     def reply(self, topic: bytes, payload: bytes, *, qos: int) -> None:
-        """Answer a command; goes out before values."""
+        """Queue a reply to a command. Replies are sent before values."""
         if len(self._messages.replies) == REPLIES_MAX:
             self.counters.replies_dropped += 1
         self._messages.replies.append((topic, payload, qos))
         self.flush_soon()
 
     async def publish_document(self, topic: bytes, payload: bytes) -> str | None:
-        """As `TakesDocuments.publish_document`."""
+        """Publish a document. Return None once it is acknowledged, or the reason for its rejection."""
         if not self._is_connected:
             raise LinkError(self._entrance.refusal or "the broker is not connected")
         message = self._documents.add(topic, payload)
         self.wake()
         return await message.done
 
-    # Owner
+    # Callbacks of the `Owner` protocol
 
     def link_up(self) -> None:
-        """Say CONNECT."""
+        """Send CONNECT on the new connection."""
         self._asked_ns = self._clock.monotonic_ns()
         self.session.connect(self._asked_ns, password=self._password())
 
     def link_closing(self) -> None:
-        """Say that we leave: retained status and DISCONNECT, or the will where there is no room for it."""
+        """Publish the offline status and send DISCONNECT. If the window is full, rely on the will instead."""
         if self.session.state is not State.CONNECTED:
             return
         if not self._messages.status_topic or self._messages.publish_status("offline", reason="stopped"):
@@ -295,7 +296,7 @@ class MqttUplink:
             self.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)
 
     def link_down(self, reason: str) -> None:
-        """The journal takes over."""
+        """Handle a lost connection. Records accumulate in the journal until the next one."""
         is_explained = self._is_connected and self._refusals.lost(reason)
         self._documents.link_down(reason, self.session)
         self._entrance.lost(reason, is_explained=is_explained, has_forbidden=self._hangups.has_found)
@@ -303,7 +304,7 @@ class MqttUplink:
         self._feed.offline()
 
     def link_events(self, events: list[Event]) -> None:
-        """What the broker said."""
+        """Handle session events, then send whatever is due."""
         for event in events:
             if event.__class__ is Acknowledged:
                 self._acknowledged(event.tokens)
@@ -326,7 +327,7 @@ class MqttUplink:
 
     def _acknowledged(self, tokens: list[object]) -> None:
         counts, has_values = self.rule_counts, False
-        for token, same in groupby(tokens):  # messages of a block have one token in common
+        for token, same in groupby(tokens):  # the messages of a block share one token
             if token.__class__ is tuple:
                 has_values = True
                 count = len(list(same))
@@ -361,7 +362,7 @@ class MqttUplink:
         else:
             self._entrance.closed(event)
 
-    # Coming and going
+    # Connection handling
 
     def _connected(self) -> None:
         self._entrance.accepted()
@@ -386,13 +387,15 @@ class MqttUplink:
         self._records.qos_min = int(self._hangups.is_repeated or self._subscriptions.is_searching)
 
     def _adapted(self, subscriptions: Sequence[Subscription]) -> Sequence[Subscription]:
-        """Remove the options that MQTT 3.1.1 lacks: retained commands then arrive, and are refused."""
+        """Remove the options that MQTT 3.1.1 lacks. Retained commands then arrive and are rejected."""
         if self._is_v5:
             return subscriptions
-        return [Subscription(filter=wanted.filter, qos=wanted.qos) for wanted in subscriptions]
+        return [
+            Subscription(filter=subscription.filter, qos=subscription.qos) for subscription in subscriptions
+        ]
 
     def _look(self, now_ns: int) -> None:
-        """Every second while there is a broker."""
+        """Check for timeouts, due retries and password expiry. Runs every second while connected."""
         if not self._is_connected:
             return
         self._entrance.kept(now_ns)
@@ -418,7 +421,7 @@ class MqttUplink:
     # Sending
 
     def _send(self) -> None:
-        """What is due: the status, answers, announcements; then what goes again, and values."""
+        """Send the status, replies and announcements that are due, then retransmissions and values."""
         if not self._is_connected:
             return
         now_ns = self._clock.monotonic_ns()

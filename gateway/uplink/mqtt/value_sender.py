@@ -1,4 +1,4 @@
-"""Decides what an MQTT uplink sends next, and how much: alarms, repetitions, values, refused messages."""
+"""Schedules an MQTT uplink's sending: alarms, retransmissions, values and previously rejected messages."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from gateway.uplink.send_scheduler import SendScheduler
 
 
 class ValueSender:
-    """Fills the broker's window within the budget of the line."""
+    """Fills the broker's receive window, within the rate limit and the congestion window."""
 
     def __init__(
         self,
@@ -53,7 +53,7 @@ class ValueSender:
         self._later: Final = later
         self._caught_up: Final = caught_up
         self._stored: Final[Collection[RefusedMessage]] = () if store is None else store.ready
-        self._is_stored_first = False  # refused messages and values take turns
+        self._is_stored_first = False  # previously rejected messages and new values alternate in going first
         self._is_catching_up = False
         self._sent_ns = 0  # when values were last sent
 
@@ -63,12 +63,12 @@ class ValueSender:
         return self._is_catching_up
 
     def connected(self) -> None:
-        """Begin with the backlog on a new connection."""
+        """Start sending the backlog on a new connection."""
         self._is_catching_up, self.is_drained = True, False
 
     def send_due(self, now_ns: int) -> None:
-        """Send single messages, then alarms, then what must be resent, and then values."""
-        # If messages of the last connection fill the window, only sending them makes room for answers.
+        """Send the status, replies and other single messages, then alarms, retransmissions and values."""
+        # If messages from the last connection fill the window, only resending them frees slots for replies.
         may_send = self._messages.send_due(now_ns) or (self._session.waiting and not self._session.quota)
         if not may_send or self._messages.must_wait:
             return
@@ -112,7 +112,7 @@ class ValueSender:
         return messages, room_bytes
 
     def _send_values_and_stored(self, messages: int, room_bytes: int, now_ns: int) -> None:
-        """Share the line between new values and the messages that were refused before."""
+        """Share the bandwidth between new values and previously rejected messages."""
         assert self._store is not None
         self._is_stored_first = not self._is_stored_first
         if not self._is_stored_first:
@@ -132,28 +132,28 @@ class ValueSender:
             self._send_values(messages, room_bytes, now_ns)
 
     def _send_values(self, messages: int, room_bytes: int, now_ns: int) -> None:
-        """The rest of a record, then the next ones: as much as the broker and the line take."""
+        """Send the rest of the current record and further records, as far as the windows allow."""
         quota = self._flow.quota
         if quota < self._session.in_flight and now_ns < self._sent_ns + GATHER_NS:
             self._later(self._sent_ns + GATHER_NS)
-            return  # more acknowledgements are on their way: a segment for each message would cost more
+            return  # wait for more acknowledgements, to avoid one TCP segment per message
         if self._hangups.is_careful:
             quota = 0 if self._session.in_flight else 1
         messages = min(messages, quota)
         left, left_bytes = self._send_records(messages, room_bytes, now_ns, self._has_record)
         if left < messages:
             if left > 0 >= left_bytes and self._flow.line.room_bytes() > 0:
-                self._turn.ask()  # the next part of the line's window
+                self._turn.ask()  # continue with the next part of the congestion window
             else:
                 self._flow.line.bandwidth.held_up(is_so=not left)
 
     def _send_alarms(self, messages: int, room_bytes: int, now_ns: int) -> tuple[int, int]:
-        """They wait neither for the rest of a large record, nor for what is sent again."""
+        """Send alarms ahead of partly sent records and retransmissions. Return the remaining budget."""
         if self._hangups.is_careful or (self._records.is_idle and not self._session.waiting):
             return messages, room_bytes
-        room = min(messages, self._session.quota)
-        left, left_bytes = self._send_records(room, room_bytes, now_ns, self._has_alarm)
-        return messages - room + left, left_bytes
+        capacity = min(messages, self._session.quota)
+        left, left_bytes = self._send_records(capacity, room_bytes, now_ns, self._has_alarm)
+        return messages - capacity + left, left_bytes
 
     def _send_records(
         self, messages: int, room_bytes: int, now_ns: int, has_next: Callable[[int, int], bool]
@@ -161,7 +161,7 @@ class ValueSender:
         """Send records while `has_next` is true. Return how many messages and bytes may still be sent."""
         records, left, left_bytes, is_confirmed = self._records, messages, room_bytes, True
         while left > 0 < left_bytes and has_next(left, left_bytes):
-            if records.is_idle:  # no rule wants the record any more
+            if records.is_idle:  # the record no longer matches any rule
                 continue
             if records.refused_topics and records.divert():
                 continue
@@ -195,7 +195,7 @@ class ValueSender:
         return isinstance(token, tuple) and self._feed.is_urgent(token[0])
 
     def _take_records(self, values: int) -> bool:
-        """Begin with the next records, with so many values; False when there is nothing to send."""
+        """Dequeue and encode records with about `values` values. Return False if there are none."""
         entries = self._feed.take_some(values)
         if not entries:
             if self._is_catching_up:
@@ -209,15 +209,15 @@ class ValueSender:
 
     def send_again(self, tokens: list[object]) -> None:
         """Return messages that the session did not send to their sources."""
-        again: dict[int, Entry] = {}
+        entries: dict[int, Entry] = {}
         for token in tokens:
             if isinstance(token, tuple):
-                again[id(token[0])] = token[0]
+                entries[id(token[0])] = token[0]
             elif isinstance(token, DocumentMessage):
                 token.lose("the broker did not keep the session")
             elif isinstance(token, RefusedMessage) and self._store is not None:
                 self._store.rejected(token, None)
-        for entry in again.values():
+        for entry in entries.values():
             self._counters.sent_again += 1
             self._records.forget(entry)
             entry.waiting = -1  # late acknowledgements of its other messages change nothing

@@ -94,23 +94,23 @@ class BirthEchoes(Echoes):
         self._is_expecting = True
 
     async def load(self) -> None:
-        """As `Echoes.load`."""
+        """Load the history of brokers that have echoed NBIRTH."""
         await self._history.load()
 
     def connected(self, broker: str, *, has_reason_codes: bool) -> None:
-        """As `Echoes.connected`."""
+        """Start a connection, choosing the echo timeout from the broker's history."""
         self._broker, self._can_ask = f"{broker} {self._birth}", has_reason_codes
         self._is_expecting = self._broker not in self._writable
         self._writable.discard(self._broker)
         self._timeout_ns = TIMEOUT_NS if self._broker in self._history else FIRST_TIMEOUT_NS
 
     def sent(self, topic: bytes, payload: bytes) -> None:
-        """As `Echoes.sent`."""
+        """Expect the echo of a message, unless this broker is known not to echo."""
         if self._is_expecting:
             super().sent(topic, payload)
 
     def receive(self, topic: str, payload: bytes) -> bool:
-        """As `Echoes.receive`."""
+        """Handle a message like `Echoes.receive`, and record that the broker echoes NBIRTH."""
         was_pending = self.is_birth_pending
         is_own = super().receive(topic, payload)
         if was_pending and not self.is_birth_pending:
@@ -119,7 +119,7 @@ class BirthEchoes(Echoes):
         return is_own
 
     def death_accepted(self) -> None:
-        """As `Echoes.death_accepted`."""
+        """Handle an acknowledged NDEATH, which shows that the node has write access."""
         if not self.is_birth_pending:  # the echo was only late
             return
         self._writable.add(self._broker)
@@ -128,7 +128,7 @@ class BirthEchoes(Echoes):
         self.remark = self._unverified("it accepts NDEATH, but does not send births back")
 
     def death_refused(self, reason: str) -> None:
-        """As `Echoes.death_refused`."""
+        """Handle a rejected NDEATH, which shows that the node lacks write access."""
         self.refusal = (
             f"{self._birth}: no echo from the broker, which refuses {self._death}: {reason};"
             " allow this client to write the topics of the node"

@@ -1,4 +1,4 @@
-"""From the section of a Sparkplug uplink to an edge node that runs."""
+"""Builds a runnable Sparkplug edge node from its configuration."""
 
 from __future__ import annotations
 
@@ -39,12 +39,14 @@ from gateway.uplink.sparkplug.wire.node import EdgeNode
 from gateway.uplink.sparkplug.wire.payload import Metric, decode_payload, value_of
 from gateway.uplink.sparkplug.wire.topics import MessageType
 
-NUMBERS: Final = "sparkplug"  # directory in the state: files for each uplink, such as its last bdSeq
-_SOME_TIME_NS: Final = 1_700_000_000_000_000_000  # as long as any of today's
+# subdirectory of the state directory for each uplink's files, such as its last bdSeq
+NUMBERS: Final = "sparkplug"
+# sample timestamp with the same encoded size as a current one
+_SOME_TIME_NS: Final = 1_700_000_000_000_000_000
 
 
 def compile_uplink(site: Site, spec: UplinkSpec) -> CompiledSparkplug:
-    """Passwords and certificates are read: what is wrong with them is found before anything is stopped."""
+    """Compile an uplink, reading its credentials so that errors are found before anything is stopped."""
     return CompiledSparkplug(site, spec, *open_access(site, spec))
 
 
@@ -63,7 +65,7 @@ class CompiledSparkplug:
         self._access: Final = access
 
     def make_uplink(self, ports: UplinkPorts) -> SparkplugUplink:
-        """The uplink; see `CompiledUplink`."""
+        """Create the Sparkplug uplink. See `CompiledUplink`."""
         name, model, access, address = self._name, self._model, self._access, self._address
         assert access is not None
         urls = (model.url, *model.more_brokers)
@@ -124,7 +126,7 @@ class CompiledSparkplug:
         )
 
     def remark(self) -> str:
-        """As `HasRemark.remark`."""
+        """Return a warning if the settings leave delivery unverified, or an empty string."""
         if self._model.echo is False:
             return UNVERIFIED
         if self._model.echo == "births" and self._model.version != "5":
@@ -134,16 +136,18 @@ class CompiledSparkplug:
             )
         return ""
 
-    # Its own messages
+    # The `OwnMessages` protocol
 
     def reports(self, site: Site, layouts: Sequence[Layout]) -> str:
-        """The node with its largest message, which a broker must take."""
+        """Return a one-line summary of the node, including its largest birth, which the
+        broker must accept.
+        """
         metrics: dict[Layout, set[int]] = {}
         for rule in site.publish:
             if rule.uplink == self._name:
                 for columns in columns_of(kept_rule(rule), layouts).values():
-                    for layout, own in columns.items():
-                        metrics.setdefault(layout, set()).update(own)
+                    for layout, rule_columns in columns.items():
+                        metrics.setdefault(layout, set()).update(rule_columns)
         catalogue = Catalogue(
             {layout: tuple(sorted(columns)) for layout, columns in metrics.items()},
             uses_aliases=self._model.aliases,
@@ -156,35 +160,40 @@ class CompiledSparkplug:
         )
 
     def message(self, rule: PublishRule, batch: Batch) -> tuple[str, bytes]:
-        """Topic and, as JSON, metrics by name: the value, or {value, quality} where it is not good."""
+        """Return the DDATA topic and a JSON preview of a batch's metrics by name.
+
+        Each metric is its value, or {value, quality} if the quality is not good.
+        """
         layout = batch.layout
         names = {point.name: rule.model.metric_name(point.tag) for point in layout.points}
         unsigned = {point.name for point, value, _, _ in batch.rows() if needs_unsigned(value)}
         columns = MetricColumns(layout, range(len(layout)), names, unsigned=unsigned)
-        said: dict[str, Any] = {}
+        preview: dict[str, Any] = {}
         for metric in decode_payload(columns.data(batch, historical=False)).metrics:
             definition = columns.definitions[metric.alias or 0]
             assert definition is not None
             value, quality = value_of(metric, definition.datatype), _quality(metric)
             good = quality == describe(GOOD)
-            said[definition.name] = value if good else {"value": value, "quality": quality}
-        return self._address.topic(MessageType.DDATA, layout.device), msgspec.json.encode(said)
+            preview[definition.name] = value if good else {"value": value, "quality": quality}
+        return self._address.topic(MessageType.DDATA, layout.device), msgspec.json.encode(preview)
 
     def said_of(self, device: str, name: str, value: str, quality: Quality) -> tuple[str, str]:
-        """Its payload is made for all metrics of a message: here only what it says of this one."""
-        judged = "" if quality == GOOD else f", Quality {quality_code(quality)} ({describe(quality)})"
-        return self._address.topic(MessageType.DDATA, device), f"metric {name} = {value}{judged}"
+        """Return the DDATA topic and a description of one metric, since real payloads combine many."""
+        quality_suffix = "" if quality == GOOD else f", Quality {quality_code(quality)} ({describe(quality)})"
+        return self._address.topic(MessageType.DDATA, device), f"metric {name} = {value}{quality_suffix}"
 
     def command_topic(self, device: str) -> str:
-        """Where hosts can set metrics of a device."""
+        """Return the DCMD topic on which hosts write a device's metrics."""
         return self._address.topic(MessageType.DCMD, device)
 
 
 def _quality(metric: Metric) -> str:
-    """In the gateway's words, which stand beside Sparkplug's number."""
-    own = metric.properties
-    found = {} if own is None else dict(zip(own.keys, own.values, strict=True))
-    return str(found[DETAIL].string_value) if DETAIL in found else describe(GOOD)
+    """Return the gateway's quality text from a metric's `Detail` property."""
+    property_set = metric.properties
+    properties = (
+        {} if property_set is None else dict(zip(property_set.keys, property_set.values, strict=True))
+    )
+    return str(properties[DETAIL].string_value) if DETAIL in properties else describe(GOOD)
 
 
 def _unread(layout: Layout) -> Iterable[BirthRow]:

@@ -1,4 +1,4 @@
-"""What users write for a Sparkplug uplink."""
+"""Configuration model of the Sparkplug uplink."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class SparkplugUplink(BrokerUplink):
     )
 
     def address(self, names: dict[str, str]) -> Address:
-        """`names`: what stands for {site} and {gateway}."""
+        """Return the node's address, with {site} and {gateway} substituted from `names`."""
         group, node = (
             re.sub(r"\{(\w+)\}", lambda found: names[found[1]], text) for text in (self.group, self.node)
         )
@@ -90,6 +90,6 @@ class SparkplugUplink(BrokerUplink):
                 expected = f"{self.url.scheme}:// as with the first"
                 yield Problem(("more_brokers", index), str(url), expected)
         for key in ("group", "node", "primary_host"):
-            if fault := name_fault(getattr(self, key) or "x"):
-                found, _, expected = fault.partition(", expected ")
+            if problem := name_fault(getattr(self, key) or "x"):
+                found, _, expected = problem.partition(", expected ")
                 yield Problem((key,), found, expected)

@@ -42,7 +42,10 @@ class _SavedRecords(msgspec.Struct):
 
 
 class DeadDeviceStore:
-    """Two files beside `path`. A failed write is retried, and the journal keeps the records until then."""
+    """Stores dead devices and deferred records in two files next to `path`.
+
+    A failed write is retried, and the journal keeps the records until it succeeds.
+    """
 
     def __init__(
         self, path: Path, *, filesystem: FileSystem, run_in_thread: RunInThread, launch: Launch
@@ -52,9 +55,9 @@ class DeadDeviceStore:
         self._launch = launch
         self._deaths_file = WholeFile(filesystem, path.with_name(f"{path.name}.dead"))
         self._records_file = WholeFile(filesystem, path.with_name(f"{path.name}.deferred"))
-        self._deaths: Deaths = {}  # as saved
-        self._version = 0  # of the saved records
-        self._due_ns = 0  # of the next write of the records
+        self._deaths: Deaths = {}  # last saved state
+        self._version = 0  # version of the saved records
+        self._due_ns = 0  # earliest time to write the records again
         self._is_loaded = False
         self._is_saving = False
         self._has_failed = False

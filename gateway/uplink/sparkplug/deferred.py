@@ -55,7 +55,7 @@ class DeferredBatches:
         return max(self._waiting, key=lambda device: len(self._waiting[device]), default=None)
 
     def add(self, entry: Entry) -> None:
-        """Take over a record, including its acknowledgement."""
+        """Add a record, and take responsibility for acknowledging it."""
         key = entry.position, entry.stream
         if key in self._records:  # the journal repeats it after a crash
             entry.acknowledge()
@@ -116,16 +116,16 @@ class DeferredBatches:
             if (original := self._unsaved.pop(key, None)) is not None:
                 original.acknowledge()
 
-    # As an outbox
+    # The `Outbox` methods
 
     def hold(self, entry: Entry) -> None:
-        """As `Outbox.hold`. The record stays here anyway."""
+        """Do nothing: a record stays in the queue until it is acknowledged."""
 
     def acknowledge(self, entry: Entry) -> None:
-        """As `Outbox.acknowledge`."""
+        """Remove a delivered record."""
         self._remove((entry.position, entry.stream))
 
     def send_again(self, entry: Entry) -> None:
-        """As `Outbox.send_again`."""
+        """Queue a record for retransmission."""
         key = entry.position, entry.stream
         self.restore([(key, self._records[key])])

@@ -41,8 +41,8 @@ class Echoes:
         self._prefixes: Final = tuple(name.removesuffix("+") for name in self.filters[1:])
         self._receivable_bytes: Final = Settings(client_id="").maximum_packet_size - _HEADER_BYTES
         # Topics and hashes of payloads. The uplink's window limits their number.
-        self._sent: Final[set[tuple[str, int]]] = set()  # after the current round trip began
-        self._due: Final[set[tuple[str, int]]] = set()  # before it
+        self._sent: Final[set[tuple[str, int]]] = set()  # sent after the current round trip began
+        self._due: Final[set[tuple[str, int]]] = set()  # sent before the current round trip began
         self._returned_ns: int | None = None
 
     @property
@@ -104,7 +104,7 @@ class Echoes:
         return [] if self._birth in topics and not self._birth_missing() else topics
 
     def clear(self) -> None:
-        """Forget the messages of a connection that has ended."""
+        """Discard the expected echoes of a connection that has ended."""
         self._sent.clear()
         self._due.clear()
         self._returned_ns, self.is_birth_pending, self.needs_death = None, False, False

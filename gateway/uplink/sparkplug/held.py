@@ -1,7 +1,7 @@
-"""What the broker has read and the primary host may not have: it counts as delivered once that is sure.
+"""Retains sent records until the primary host is known to have been online to receive them.
 
-A host that dies is said to be offline only when its keep alive has run out. What was sent in between reached
-nobody, so it is held back from the cursor for as long, and comes again to whoever is the host then.
+A failed host is reported offline only when its keep-alive expires, and it misses the data sent in between.
+Records therefore stay unacknowledged in the journal for that long, and are resent to the next host session.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from gateway.core.point import Layout
 from gateway.pipeline.flow.outbox import Entry
 
 # Limit (Sparkplug): Sent records that are kept in case the primary host has failed.
-# Beyond: The oldest counts as delivered.
+# Beyond: The oldest record counts as delivered.
 HELD_MAX: Final = 100_000
 HELD: Final = Bound(
     noun="uplink_held",
@@ -30,23 +30,23 @@ _IN_THE_JOURNAL: Final = Batch(layout=Layout(device="", scan="", points=()), val
 
 
 class HeldDeliveries:
-    """Records in the order they were confirmed. With `hold_ns` 0 they count as delivered at once."""
+    """Sent records, in the order the broker confirmed them. If `hold_ns` is 0, none are retained."""
 
     def __init__(self, hold_ns: int) -> None:
         self._hold_ns = hold_ns
         self._entries: deque[tuple[int, Entry]] = deque()
-        self._host_since: int | None = None  # of the host they were sent to
+        self._host_since: int | None = None  # STATE timestamp of the host that the records were sent to
         self._released = 0
 
     def __len__(self) -> int:
         return len(self._entries)
 
     def level(self) -> Level:
-        """How many there are."""
+        """Return the queue's depth, limit and overflow count."""
         return HELD.at(len(self._entries), HELD_MAX, self._released)
 
     def add(self, entry: Entry, now_ns: int) -> None:
-        """The broker has read it."""
+        """Retain a record that the broker has read."""
         if not self._hold_ns:
             entry.acknowledge()
             return
@@ -58,15 +58,17 @@ class HeldDeliveries:
             self._entries.popleft()[1].acknowledge()
 
     def release(self, now_ns: int) -> None:
-        """Those that are old enough: had the host been gone, the broker would have said so."""
+        """Acknowledge records older than the hold time, within which a host failure
+        would have been reported.
+        """
         while self._entries and self._entries[0][0] + self._hold_ns <= now_ns:
             self._entries.popleft()[1].acknowledge()
 
     def host(self, since: int | None) -> list[Entry]:
-        """Births go to the host that is there since then; what must come again, where it is another one."""
+        """Set the current host by its STATE timestamp. If it has changed, return the records to resend."""
         if since == self._host_since:
             return []
         self._host_since = since
-        again = [entry for _, entry in self._entries]
+        to_resend = [entry for _, entry in self._entries]
         self._entries.clear()
-        return again
+        return to_resend

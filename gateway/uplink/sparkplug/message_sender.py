@@ -53,7 +53,7 @@ class MessageSender:
     ) -> None:
         """`wake()` schedules another call of `send`."""
         self.out: Final[MessageQueue] = deque()  # encoded, not yet published
-        self.unconfirmed: Final[deque[Entry]] = deque()  # published
+        self.unconfirmed: Final[deque[Entry]] = deque()  # published, not yet confirmed
         self.line: Final = Line()
         self.timer: DeadlineTimer | None = None  # calls `send`; the uplink sets it while it runs
         self.has_left = False  # an NDEATH of QoS 1 was sent on this connection, so nothing may follow
@@ -157,13 +157,13 @@ class MessageSender:
                 self.unconfirmed.append(entry)
         return self._session.state is State.CONNECTED
 
-    def _is_due(self, pace: Pace) -> bool:
+    def _is_due(self, rate_limiter: Pace) -> bool:
         """Return whether the rate limit allows another message now. Otherwise set the timer."""
         now_ns = self._clock.monotonic_ns()
-        if min(pace.allowance(now_ns)) > 0:
+        if min(rate_limiter.allowance(now_ns)) > 0:
             return True
         if self.timer is not None:
-            self.timer.set(now_ns + pace.wait_ns())
+            self.timer.set(now_ns + rate_limiter.wait_ns())
         return False
 
     def _begin_births(self) -> None:
@@ -186,7 +186,7 @@ class MessageSender:
             problem = f"{birth[0].decode()} takes {size} bytes, the broker takes {limit}"
             self.refusal = f"{problem}: it needs fewer tags, or a larger limit"
             self._births = None
-            self._node.end()  # nothing more goes out over this link
+            self._node.end()  # send nothing more on this connection
             self._endpoint.drop(self.refusal)
             return None
         self.out.append((birth, None))

@@ -1,4 +1,4 @@
-"""What Sparkplug hosts want set: metrics become commands."""
+"""Turns metric writes from Sparkplug hosts into gateway commands."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from gateway.uplink.sparkplug.wire.commands import MetricRefused
 
 
 class MetricCommands:
-    """DCMD: each metric is a command of its own, judged like any other, and nobody is answered."""
+    """Executes each metric of a DCMD as a separate command, with the usual checks. No response is sent."""
 
     def __init__(
         self,
@@ -48,33 +48,33 @@ class MetricCommands:
                 for column in range(len(layout)) if columns is None else columns:
                     self._policies.setdefault(layout.points[column].name, policy)
 
-    def on_command(self, told: Told, message: Message) -> None:
-        """A metric that a host wants set, or that cannot be understood."""
+    def on_command(self, request: Told, message: Message) -> None:
+        """Start handling a metric write or an invalid metric, unless too many are in progress."""
         if self._under_way >= REFUSED_AT_ONCE_MAX:
             self._commands.flooded()
             return
         self._under_way += 1
-        self._launch("command", self._execute(told, message))
+        self._launch("command", self._execute(request, message))
 
-    async def _execute(self, told: Told, message: Message) -> None:
+    async def _execute(self, request: Told, message: Message) -> None:
         issuer = f"uplink:{self._uplink}"
         try:
-            if isinstance(told, MetricRefused):
-                target = f"{message.topic} {told.metric}".strip()
-                await self._commands.refuse(_refusal(told.reason, target), issuer=issuer)
+            if isinstance(request, MetricRefused):
+                target = f"{message.topic} {request.metric}".strip()
+                await self._commands.refuse(_refusal(request.reason, target), issuer=issuer)
                 return
-            target = f"{told.device}/{told.tag}"
+            target = f"{request.device}/{request.tag}"
             policy = self._policies.get(target)
             if policy is None:
                 reason = f"no rule of `commands` covers {target} for uplink {self._uplink}"
                 await self._commands.refuse(_refusal(reason, target), issuer=issuer)
                 return
             await self._commands.command(
-                told.device,
-                told.tag,
-                told.value,
+                request.device,
+                request.tag,
+                request.value,
                 issuer=issuer,
-                issued_ns=None if told.issued_ms is None else told.issued_ms * 1_000_000,
+                issued_ns=None if request.issued_ms is None else request.issued_ms * 1_000_000,
                 arrival=arrival_of(message),
                 policy=policy,
             )

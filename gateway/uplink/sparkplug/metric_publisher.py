@@ -1,4 +1,4 @@
-"""What an edge node says of the gateway: births, deaths, and the messages of a record."""
+"""Produces an edge node's birth, death and data messages from the gateway's state and records."""
 
 from __future__ import annotations
 
@@ -17,22 +17,26 @@ from gateway.uplink.sparkplug.wire.columns import BirthRow
 from gateway.uplink.sparkplug.wire.node import EdgeNode, Outgoing
 from gateway.uplink.sparkplug.wire.parts import parts
 
-_AROUND_BYTES: Final = 32  # of a message beside its topic and its metrics: headers, timestamp, seq
+_AROUND_BYTES: Final = 32  # overhead per message besides topic and metrics: headers, timestamp, seq
 
 
 def room(topic: bytes, packet_bytes_max: int) -> int:
-    """How many bytes of metrics fit in one message."""
+    """Return how many bytes of metrics fit in one message."""
     return packet_bytes_max - len(topic) - _AROUND_BYTES
 
 
 class MetricPublisher:
-    """Every message it gives has a number: send it, in order, also where the next one cannot be made."""
+    """Produces an edge node's messages.
+
+    Each has a sequence number, so the caller must send all of them in order, even if producing a later one
+    fails.
+    """
 
     def __init__(self, *, node: EdgeNode, plant: Plant, clock: Clock) -> None:
         self._node = node
         self._plant = plant
         self._clock = clock
-        self.forbidden: Final[set[str]] = set()  # devices whose topics the broker refuses: they are not born
+        self.forbidden: Final[set[str]] = set()  # devices whose topics the broker rejects; they get no DBIRTH
         self.too_large: Final[list[str]] = []  # why `record` left out metrics; the caller clears it
         self._newest: Final = NewestPublished()
         # Devices whose last message was DDEATH, on any connection, with the journal's position at that time.
@@ -42,7 +46,7 @@ class MetricPublisher:
 
     @property
     def owes_births(self) -> bool:
-        """Whether births are wanted once the backlog is through: see `NewestPublished`."""
+        """Whether a rebirth is needed once the backlog has been sent. See `NewestPublished`."""
         return self._newest.owes_births
 
     def restore(self, dead: dict[str, Position]) -> None:
@@ -51,7 +55,7 @@ class MetricPublisher:
         self._unheard.update(dead)
 
     def births(self) -> Iterator[Outgoing]:
-        """As `EdgeNode.births`. A device that was reported dead stays dead until it is back."""
+        """Return the birth messages, like `EdgeNode.births`. Dead devices are omitted until they recover."""
         self._newest.clear()
         now_ns = self._clock.monotonic_ns()
         devices = set(self._node.devices)
@@ -67,7 +71,7 @@ class MetricPublisher:
         )
 
     def changes(self, *, is_behind: bool) -> Iterator[Outgoing]:
-        """Births and deaths of single devices. None dies while something of before is still to be sent."""
+        """Yield DBIRTH and DDEATH for devices whose state changed. DDEATH waits until the backlog is sent."""
         overflowing = self.deferred.fullest() if self.deferred.is_full else None
         for device in self._node.devices:
             if device in self.forbidden:
@@ -82,18 +86,20 @@ class MetricPublisher:
                 yield self._node.device_death(device, now_ms=self._now_ms())
 
     def about(self) -> Outgoing | None:
-        """What is new about the node itself."""
+        """Return an NDATA message with the node's changed metrics, or None."""
         return self._node.about(self._plant.about(), now_ms=self._now_ms())
 
     def defer(self, entry: Entry) -> bool:
-        """Queue a record of a dead device for its next DBIRTH. Return whether the queue took it over."""
+        """Queue a record of a dead device for its next DBIRTH. Return whether it was queued."""
         if not self._must_wait(entry) or self.deferred.is_full or _is_all_bad(entry.batch):
             return False
         self.deferred.add(entry)
         return True
 
     def _must_wait(self, entry: Entry) -> bool:
-        """Return whether a record is of a dead device, and does not show that it was back since its death."""
+        """Return whether a record belongs to a dead device and does not show that the
+        device has recovered.
+        """
         batch, device = entry.batch, entry.batch.layout.device
         if self._node.is_device_alive(device) or not self._node.data_topic(device):
             return False
@@ -125,7 +131,7 @@ class MetricPublisher:
         batch, device = entry.batch, entry.batch.layout.device
         if not self._node.is_device_alive(device):
             if not self._node.data_topic(device) or _is_all_lost(batch):
-                return  # no device of ours, or what its death said
+                return  # not a device of this node, or DDEATH already reported the loss
             if _is_all_bad(batch) and self._must_wait(entry):
                 return
             yield self._device_birth(device)
@@ -174,6 +180,6 @@ def _is_all_bad(batch: Batch) -> bool:
 
 
 def _is_all_lost(batch: Batch) -> bool:
-    """Whether it says of every value that the device cannot be reached."""
+    """Return whether every value in a batch is bad because communication was lost."""
     lost = BAD | COMM_LOST
     return all(quality & lost == lost for quality in batch.quality_column())

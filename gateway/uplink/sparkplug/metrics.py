@@ -1,4 +1,4 @@
-"""Which tags are metrics of an edge node, and what they are called there."""
+"""Determines which tags are metrics of an edge node, and their metric names."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from gateway.core.point import Layout
 from gateway.pipeline.flow.hub import Stream
 
 Reported: TypeAlias = Iterable[tuple[Stream, PublishRule | None]]
-"""Streams, each with the rule that it is of."""
+"""Streams, each paired with its publish rule."""
 
 
 def metrics_of(streams: Reported) -> dict[Layout, tuple[int, ...]]:
-    """The columns of each layout that are metrics: all that the rules of an uplink are about."""
-    found: dict[Layout, set[int]] = {}
+    """Return, for each layout, the columns that the uplink's rules publish as metrics."""
+    columns_by_layout: dict[Layout, set[int]] = {}
     for stream, _rule in streams:
         for layout, columns in stream.columns.items():
-            found.setdefault(layout, set()).update(columns)
-    return {layout: tuple(sorted(columns)) for layout, columns in found.items()}
+            columns_by_layout.setdefault(layout, set()).update(columns)
+    return {layout: tuple(sorted(columns)) for layout, columns in columns_by_layout.items()}
 
 
 def names_of(streams: Reported) -> dict[str, str]:
-    """Metrics that rules call otherwise than their tags, by `device/tag`."""
+    """Return the metric names that rules rename or nest, keyed by `device/tag`."""
     names: dict[str, str] = {}
     for stream, rule in streams:
         if rule is None or not (rule.model.rename or rule.model.nest):

@@ -1,4 +1,4 @@
-"""Which records are old news to a host: `is_historical` says that they do not change what is true now."""
+"""Decides which records get the `is_historical` flag, so that a host does not take them as current."""
 
 from __future__ import annotations
 
@@ -8,28 +8,28 @@ _NEVER: Position = (0, 0)
 
 
 class NewestPublished:
-    """Remembers how new is what was said: by births, which say everything, and by live records that overtook.
+    """Tracks the newest journal positions published by births and by live records that overtook the backlog.
 
-    That a record comes from the journal alone does not make it old: it may be the last change there was.
+    A record from the backlog is not necessarily historical: it may hold the latest change.
     """
 
     def __init__(self) -> None:
         self._births: dict[str, Position] = {}  # by device
         self._overtaking: dict[Outbox, Position] = {}
-        self.owes_births = False  # something was called old that may not have been: births say what is true
+        self.owes_births = False  # a current value may have been flagged historical; a rebirth corrects that
 
     def clear(self) -> None:
-        """All births are said anew."""
+        """Reset the state before all births are republished."""
         self._births.clear()
         self._overtaking.clear()
         self.owes_births = False
 
     def born(self, device: str, position: Position) -> None:
-        """A birth of the device says all there is up to `position`."""
+        """Record that a device's DBIRTH reflects all records up to `position`."""
         self._births[device] = position
 
     def is_historical(self, entry: Entry) -> bool:
-        """Whether something newer of its points was said before it."""
+        """Return whether newer values of the record's points have already been published."""
         if entry.position <= self._births.get(entry.batch.layout.device, _NEVER):
             return True
         if not entry.is_historical:
@@ -37,6 +37,6 @@ class NewestPublished:
                 self._overtaking[entry.outbox] = entry.position
             return False
         if entry.position < self._overtaking.get(entry.outbox, _NEVER):
-            self.owes_births = True  # what overtook it need not have had all of its points
+            self.owes_births = True  # the newer record may not have included all of its points
             return True
         return False

@@ -1,4 +1,4 @@
-"""The number of a connection, on disk before the connection is made."""
+"""The bdSeq counter, which is persisted before each connection is opened."""
 
 from __future__ import annotations
 
@@ -18,29 +18,30 @@ _log = logging.getLogger("gateway.uplink")
 
 
 class ConnectionNumber:
-    """bdSeq: one more with each connection, also over restarts (Sparkplug 3.0 tck-id-payloads-ndeath-bdseq).
+    """The bdSeq counter, incremented for each connection and kept across restarts.
 
-    A crash between `reserve` and the connection leaves a number out; none is ever used twice in a row. Where
-    the disk fails the count goes on in memory: values do not wait for it.
+    See Sparkplug 3.0 tck-id-payloads-ndeath-bdseq. A crash between `reserve` and the connection skips a
+    number, but none is used twice in a row. If the disk fails, counting continues in memory so that values
+    are not delayed.
     """
 
     def __init__(self, path: Path, *, filesystem: FileSystem, run_in_thread: RunInThread) -> None:
         self._path = path
         self._filesystem = filesystem
         self._run_in_thread = run_in_thread
-        self._count = 0  # connections, those that came to nothing too
+        self._count = 0  # number of connections, including failed ones
         self._is_reserved = False
         self._has_told = False
 
     async def reserve(self) -> None:
-        """The next number is on disk; nothing where the last one was not used."""
+        """Persist the next number, unless the last reserved one is still unused."""
         if self._is_reserved:
             return
         await self._run_in_thread(self._reserve)
         self._is_reserved = True
 
     def take(self) -> int:
-        """bdSeq of the connection that is made now, 0 to 255."""
+        """Consume the reserved number and return it as the new connection's bdSeq, 0 to 255."""
         self._is_reserved = False
         return (self._count - 1) % NUMBERS
 
@@ -63,7 +64,7 @@ class ConnectionNumber:
 
 
 class NumberedOpener:
-    """An `Opener` that has the number of each connection reserved before it is made."""
+    """An `Opener` that reserves a bdSeq before opening each connection."""
 
     def __init__(self, opener: Opener, number: ConnectionNumber) -> None:
         self._opener: Final = opener
@@ -71,19 +72,19 @@ class NumberedOpener:
 
     @property
     def address(self) -> str:
-        """Where it leads, for people."""
+        """The broker's address in human-readable form."""
         return self._opener.address
 
     @property
     def awaited(self) -> str:
-        """What is missing while `open` waits."""
+        """A description of what a pending `open` is waiting for."""
         return self._opener.awaited
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
-        """As `Opener.open`."""
+        """Reserve a bdSeq, then open the connection."""
         await self._number.reserve()
         return await self._opener.open(new_pump)
 
     def release(self) -> None:
-        """As `Opener.release`."""
+        """Release the resources of the wrapped opener."""
         self._opener.release()

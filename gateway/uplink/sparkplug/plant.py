@@ -1,4 +1,4 @@
-"""What a node has to know of the gateway it stands for."""
+"""The edge node's view of the gateway's current values and device states."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ from gateway.uplink.sparkplug.wire.node import About
 
 
 class Plant(Protocol):
-    """Asked on the event loop, and answered from memory."""
+    """The gateway state that an edge node needs. Methods run on the event loop and do no I/O."""
 
     def known(self, layout: Layout) -> Iterable[BirthRow]:
-        """What is known now of the points of a layout."""
+        """Return the current values of a layout's points."""
         ...
 
     def position(self) -> Position:
-        """Everything numbered up to here is in what `known` says."""
+        """Return the journal position up to which `known` reflects all records."""
         ...
 
     def is_gone(self, device: str) -> bool:
-        """Whether the device cannot be reached."""
+        """Return whether a device is unreachable."""
         ...
 
     def has_responded(self, device: str) -> bool:
@@ -46,7 +46,7 @@ class Plant(Protocol):
         ...
 
     def about(self) -> About:
-        """Metrics of the node itself; the same names and types each time."""
+        """Return the node's own metrics, always with the same names and types."""
         ...
 
 
@@ -59,19 +59,22 @@ class GatewayPlant:
         self._layouts: dict[str, list[Layout]] = {}  # by device
 
     def use(self, feed: UplinkFeed) -> None:
-        """The configuration is this from now on; before anything is asked."""
+        """Apply a new configuration. It must be called before any other method."""
         self._feed = feed
         self._layouts = {}
         for layout in feed.layouts:
             self._layouts.setdefault(layout.device, []).append(layout)
 
     def known(self, layout: Layout) -> Iterable[BirthRow]:
-        """From the image. When a value came is told by today's clock, which may have been set since."""
+        """Return a layout's current values from the process image.
+
+        Arrival times are converted with the current wall clock, which may have been adjusted since.
+        """
         image, clock = self._ports.image(), self._ports.clock
         now_ns, monotonic_ns = clock.wall_ns(), clock.monotonic_ns()
         is_sure = self._feed.site.journal.unsynchronised != "mark" or clock.is_synchronised()
         trust = GOOD if is_sure else CLOCK_NOT_SYNCHRONISED
-        if not image.has(layout):  # of a rule that is gone and has something to deliver
+        if not image.has(layout):  # the layout of a removed rule that still has a backlog
             return [
                 BirthRow(column, None, BAD | NOT_YET_READ, now_ns, None, trust)
                 for column in range(len(layout))
@@ -92,36 +95,41 @@ class GatewayPlant:
         ]
 
     def position(self) -> Position:
-        """As `Plant.position`."""
+        """Return the journal position up to which `known` reflects all records."""
         return self._ports.position()
 
     def is_gone(self, device: str) -> bool:
-        """As `Plant.is_gone`. What is calculated in the gateway is there as long as it is configured."""
+        """Return whether a device is unreachable or removed.
+
+        A purely calculated device is always reachable.
+        """
         spec = self._feed.site.devices.get(device)
         if spec is None:
             return True
         return bool(spec.as_read().tags and self._ports.commands.offline_reason(device))
 
     def has_responded(self, device: str) -> bool:
-        """As `Plant.has_responded`."""
+        """Return whether any tag of the device has a current reading, or it has no tags to read."""
         read = [layout for layout in self._layouts.get(device, ()) if not self.is_calculated(layout)]
-        silent = NOT_YET_READ | COMM_LOST | STALE | SUBSTITUTED
-        return not read or any(not row.quality & silent for layout in read for row in self.known(layout))
+        no_response_flags = NOT_YET_READ | COMM_LOST | STALE | SUBSTITUTED
+        return not read or any(
+            not row.quality & no_response_flags for layout in read for row in self.known(layout)
+        )
 
     def is_calculated(self, layout: Layout) -> bool:
-        """As `Plant.is_calculated`."""
+        """Return whether none of a layout's points is read from the device."""
         spec = self._feed.site.devices.get(layout.device)
         return spec is not None and layout.index.keys().isdisjoint(spec.as_read().tags)
 
     def about(self) -> About:
-        """Who we are, and how far we are."""
-        said = self._ports.status()
+        """Return the node's metrics: the gateway's identity and its delivery progress."""
+        status = self._ports.status()
         return {
-            "Gateway/Name": said["gateway"],
-            "Gateway/Site": said["site"] or "",
-            "Gateway/Configuration": said["config"],
-            "Gateway/Epoch": said["epoch"],
-            "Gateway/Committed": "{}/{}".format(*said["committed"]),
-            "Gateway/Delivered": "{}/{}".format(*said["delivered"]),
+            "Gateway/Name": status["gateway"],
+            "Gateway/Site": status["site"] or "",
+            "Gateway/Configuration": status["config"],
+            "Gateway/Epoch": status["epoch"],
+            "Gateway/Committed": "{}/{}".format(*status["committed"]),
+            "Gateway/Delivered": "{}/{}".format(*status["delivered"]),
             "Gateway/Backlog": sum(box.backlog for box in chain.from_iterable(self._feed.lanes)),
         }

@@ -1,4 +1,4 @@
-"""Sparkplug: tags as metrics of an edge node."""
+"""Sparkplug uplink plug-in: publishes tags as the metrics of an edge node."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from gateway.pipeline.flow.uplink import CompileUplink, UplinkPlugin
 
 
 class SparkplugPlugin(UplinkPlugin):
-    """See `UplinkPlugin`."""
+    """The `UplinkPlugin` for Sparkplug B."""
 
     contract = 1
 
     def model(self) -> type[Uplink]:
-        """As `UplinkPlugin.model`."""
+        """Return the configuration model of the uplink."""
         from gateway.uplink.sparkplug.config import SparkplugUplink
 
         return SparkplugUplink
 
     def uplink(self) -> CompileUplink:
-        """As `UplinkPlugin.uplink`."""
+        """Return the function that compiles the uplink."""
         from gateway.uplink.sparkplug.compiled import compile_uplink
 
         return compile_uplink

@@ -16,7 +16,7 @@ from gateway.uplink.sparkplug.metric_publisher import MetricPublisher
 from gateway.uplink.sparkplug.refusals import RefusedRecords
 from gateway.uplink.sparkplug.wire.node import EdgeNode, Outgoing
 
-MessageQueue: TypeAlias = deque[tuple[Outgoing, Entry | None]]  # a record's entry is with its last message
+MessageQueue: TypeAlias = deque[tuple[Outgoing, Entry | None]]  # only a record's last message has its entry
 
 
 class RecordEncoder:
@@ -51,17 +51,17 @@ class RecordEncoder:
         """Append the next record's messages to the queue. Return False if there is nothing to send now."""
         if not self._node.is_alive:
             return False
-        refused = self._refused if self._refused is not None and self._refused.store.topics else None
+        rejected = self._refused if self._refused is not None and self._refused.store.topics else None
         entry = self._publisher.deferred.take(self._node.is_device_alive) or (
-            self._feed.take() if refused is None else self._take_in_turn(refused)
+            self._feed.take() if rejected is None else self._take_in_turn(rejected)
         )
         if entry is None:
             if self._publisher.owes_births and not self._feed.is_behind:
                 self._node.renew()
                 self._wake()
             return False
-        is_past = refused is not None and refused.owns(entry)
-        if (refused is not None or self._publisher.forbidden) and self._withhold(entry, is_past=is_past):
+        is_past = rejected is not None and rejected.owns(entry)
+        if (rejected is not None or self._publisher.forbidden) and self._withhold(entry, is_past=is_past):
             return True
         if self._publisher.dead and self._publisher.defer(entry):
             return True
@@ -77,19 +77,19 @@ class RecordEncoder:
             if self._refuse(entry, Rejection(reason)):
                 return True
         if self._out:
-            self._out[-1] = (self._out[-1][0], entry)  # it is sent when its last message is
+            self._out[-1] = (self._out[-1][0], entry)  # the record counts as sent with its last message
         else:
             entry.acknowledge()
         return True
 
-    def _take_in_turn(self, refused: RefusedRecords) -> Entry | None:
+    def _take_in_turn(self, rejected: RefusedRecords) -> Entry | None:
         """Return a refused record or a new one, alternately."""
         self._is_refused_first = not self._is_refused_first
-        if refused.store.is_full:
-            return refused.take()
+        if rejected.store.is_full:
+            return rejected.take()
         if self._is_refused_first:
-            return refused.take() or self._feed.take()
-        return self._feed.take() or refused.take()
+            return rejected.take() or self._feed.take()
+        return self._feed.take() or rejected.take()
 
     def _withhold(self, entry: Entry, *, is_past: bool) -> bool:
         """Give a record to the store if it cannot be sent now, and return whether that was done."""

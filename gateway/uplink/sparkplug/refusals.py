@@ -1,7 +1,7 @@
-"""What a broker refuses of an edge node: the topics of single devices, and metrics that are too large.
+"""Handles what a broker rejects from an edge node: topics of individual devices, and oversized metrics.
 
-Sparkplug messages have QoS 0 and are valid only after the births of their connection. So a refusal shows only
-as a hang-up or a missing echo, and whole records are stored instead of messages.
+Sparkplug messages have QoS 0 and are valid only after the births of their connection. A rejection therefore
+shows only as a disconnect or a missing echo, and whole records are stored instead of messages.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from gateway.uplink.sparkplug.dead_store import decode_records, encode_records
 
 _log = logging.getLogger("gateway.uplink")
 
-CAREFUL_AFTER: Final = 2  # hang-ups in a series
+CAREFUL_AFTER: Final = 2  # consecutive hang-ups before messages are sent one at a time
 REFUSED_AFTER: Final = 2  # hang-ups with only a message of this topic in flight
-STABLE_NS: Final = 20 * NS_PER_S  # without a hang-up after the births, which ends a series
+STABLE_NS: Final = 20 * NS_PER_S  # time online without a hang-up that ends a series of hang-ups
 _DEVICE_LEVEL: Final = 4  # spBv1.0/group/type/node/device
 
 
 class ForbiddenDevices:
-    """Finds the devices at whose topics the broker hangs up. They get no birth until a retry succeeds."""
+    """Finds devices whose topics make the broker disconnect. They get no DBIRTH until a retry succeeds."""
 
     def __init__(self, uplink: str, devices: set[str]) -> None:
-        """`devices` is kept up to date with the forbidden ones."""
+        """`devices` is updated in place with the names of the forbidden devices."""
         self.denied: Final = Denials[str]()
         self.is_careful = False  # each message is followed by a round trip
         self.alone = b""  # the topic of the only message in flight, while careful
@@ -111,7 +111,7 @@ class RefusedRecords:
         self._taken: Final[dict[Entry, RefusedMessage]] = {}
 
     def refuse(self, entry: Entry, topic: bytes, rejection: Rejection | None) -> None:
-        """Take over a record, including its acknowledgement."""
+        """Store a rejected record, and take responsibility for acknowledging it."""
         if entry in self._taken:
             self.store.rejected(self._taken.pop(entry), rejection)
             return
@@ -119,7 +119,7 @@ class RefusedRecords:
         payload = encode_records({(entry.position, entry.stream): entry.batch})
         self.store.keep(
             entry, topic, payload, rejection, retain=True
-        )  # hosts need the current values after it
+        )  # hosts need the current values afterwards
 
     def take(self) -> Entry | None:
         """Return the next record to resend."""
@@ -136,12 +136,12 @@ class RefusedRecords:
         return entry in self._taken
 
     def hold(self, entry: Entry) -> None:
-        """As `Outbox.hold`. The record stays stored anyway."""
+        """Do nothing: a record stays in the store until it is acknowledged."""
 
     def acknowledge(self, entry: Entry) -> None:
-        """As `Outbox.acknowledge`."""
+        """Mark a stored record as delivered."""
         self.store.accepted(self._taken.pop(entry))
 
     def send_again(self, entry: Entry) -> None:
-        """As `Outbox.send_again`."""
+        """Return a record to the store for a later retry."""
         self.store.rejected(self._taken.pop(entry), None)

@@ -54,18 +54,18 @@ from gateway.uplink.sparkplug.wire.node import EdgeNode, HostOffline, Ignored
 
 _log = logging.getLogger("gateway.uplink")
 
-LOOK_EVERY_NS: Final = 1_000_000_000  # at devices that are gone or back
-ABOUT_EVERY_LOOKS: Final = 60  # metrics of the node itself
-HOST_LOOKS: Final = 6  # for the primary host, before another broker is tried
-LEAVE_NS: Final = 1_000_000_000  # for the broker to close the link after DISCONNECT
-DEATH_TIMEOUT_NS: Final = 10_000_000_000  # for the response to an NDEATH of QoS 1
-_DEATH: Final = "NDEATH"  # its token
+LOOK_EVERY_NS: Final = 1_000_000_000  # interval of the check for devices that went offline or recovered
+ABOUT_EVERY_LOOKS: Final = 60  # checks between updates of the node's own metrics
+HOST_LOOKS: Final = 6  # checks to wait for the primary host before trying another broker
+LEAVE_NS: Final = 1_000_000_000  # how long the broker has to close the connection after DISCONNECT
+DEATH_TIMEOUT_NS: Final = 10_000_000_000  # timeout for the response to an NDEATH of QoS 1
+_DEATH: Final = "NDEATH"  # session token of that NDEATH
 
 Told: TypeAlias = MetricCommand | MetricRefused
 
 
 class SparkplugUplink:
-    """Implements `Owner` and `Uplink`."""
+    """The Sparkplug implementation of `Owner` and `Uplink`."""
 
     def __init__(
         self,
@@ -92,15 +92,16 @@ class SparkplugUplink:
         echo_history: EchoHistory | None = None,
         broker: Callable[[], str] = str,
     ) -> None:
-        """`number()`: bdSeq of the connection that is made now. `in_flight_max`: records, not messages.
+        """Initialise the uplink.
 
-        `hold_ns`: how long after its end the primary host may seem to be there; what was sent since then
-        comes again. `has_more_brokers`: the next connection is to another one, where that host may be.
+        `number()` returns the bdSeq of a new connection. `in_flight_max` counts records, not messages.
+        `hold_ns` is how long a failed primary host may still appear online; records sent in that time are
+        resent. With `has_more_brokers`, the next connection goes to another broker, where the host may be
+        online. `changed(feed)` is called when the rules change.
 
-        `changed(feed)`: the rules are others now.
-
-        `needs_echo`: a record counts as delivered only when the broker has sent its messages back.
-        Otherwise only the births are checked, if there is an `echo_history`. `broker()` is the current one.
+        With `needs_echo`, a record counts as delivered only once the broker has echoed its messages.
+        Otherwise only births are checked, if there is an `echo_history`. `broker()` returns the current
+        broker.
         """
         self.name: Final = name
         self.endpoint: Final = endpoint
@@ -119,7 +120,7 @@ class SparkplugUplink:
         self._store = store
         self._changed = changed
         self._feed: Final = DeliveryQueue()
-        self._connecting_ns = 0  # when CONNECT went
+        self._connecting_ns = 0  # when CONNECT was sent
         self._publisher: Final = MetricPublisher(node=node, plant=plant, clock=clock)
         births = None if echo_history is None else BirthEchoes(node.address, echo_history)
         self._echoes: Final = Echoes(node.address) if needs_echo else births
@@ -129,9 +130,9 @@ class SparkplugUplink:
         )
         self._forbidden: Final = ForbiddenDevices(name, self._publisher.forbidden)
         self._held: Final = HeldDeliveries(hold_ns)
-        self._is_accepted = False  # by the broker, on this connection, and we have not left
+        self._is_accepted = False  # the broker accepted this connection and the node has not disconnected
         self._looks = 0
-        self._waiting_looks = 0  # of them without the primary host, on this connection
+        self._waiting_looks = 0  # checks without the primary host on this connection
         self._sender: Final = MessageSender(
             name=name,
             endpoint=endpoint,
@@ -154,10 +155,10 @@ class SparkplugUplink:
         self._turn: Final = SendScheduler(endpoint, self._sender.send)
         self._alarm: DeadlineTimer | None = None
 
-    # Life
+    # Lifecycle
 
     def connect(self, feed: UplinkFeed) -> None:
-        """As `Uplink.connect`."""
+        """Attach the feed's outboxes, and define the node's metrics from its rules."""
         self._changed(feed)
         self.connect_outboxes(feed.lanes, metrics_of(feed.streams), names_of(feed.streams))
 
@@ -167,17 +168,17 @@ class SparkplugUplink:
         metrics: Mapping[Layout, Sequence[int]],
         names: Mapping[str, str] = NO_NAMES,
     ) -> None:
-        """What to send, the most urgent lane first, and the metrics of the node, as for `EdgeNode.define`."""
+        """Attach the outboxes, most urgent lane first, and define the metrics as in `EdgeNode.define`."""
         self._feed.connect(lanes)
         self.node.define(metrics, names)
         self.wake()
 
     def outboxes(self) -> list[Outbox]:
-        """All of them."""
+        """Return the outboxes of all lanes."""
         return self._feed.outboxes()
 
     async def run(self) -> None:
-        """Keep the link open until cancelled; what the broker confirmed by then is known."""
+        """Maintain the connection until cancelled. Confirmations received by then are recorded."""
         if self._store is not None:
             dead, records = await self._store.load()
             self._publisher.restore(dead)
@@ -194,18 +195,18 @@ class SparkplugUplink:
             self._sender.timer.cancel()
 
     def wake(self) -> None:
-        """There is something to send: in this turn of the loop, once for all callers."""
+        """Schedule sending. Calls in one event loop iteration are coalesced."""
         if self.session.state is State.CONNECTED:
             self._turn.ask()
 
     @property
     def is_connected(self) -> bool:
-        """Whether the births are out and data may follow."""
+        """Whether the births have been published, so that data may follow."""
         return self._feed.is_online
 
     @property
     def refusal(self) -> str:
-        """Why nothing is sent though there is a broker; else empty."""
+        """The reason why nothing is sent although the broker is reachable, or an empty string."""
         if self._entrance.refusal or self._sender.refusal:
             return self._entrance.refusal or self._sender.refusal
         if self._echoes is not None and self._echoes.refusal:
@@ -215,21 +216,21 @@ class SparkplugUplink:
 
     @property
     def in_flight(self) -> int:
-        """Records sent and not confirmed."""
+        """The number of records sent but not confirmed."""
         return len(self._sender.unconfirmed)
 
     @property
     def strays(self) -> int:
-        """Acknowledgements of nothing that was sent."""
+        """The number of acknowledgements that matched no sent message."""
         return self.session.strays
 
     @property
     def is_idle(self) -> bool:
-        """Whether all that was taken has been confirmed."""
+        """Whether all dequeued records have been sent and confirmed."""
         return not self._sender.out and not self._sender.unconfirmed
 
     def report(self) -> UplinkReport:
-        """As `Uplink.report`."""
+        """Return the uplink's state and counters."""
         return report_of(
             self.endpoint,
             self.session,
@@ -246,7 +247,7 @@ class SparkplugUplink:
         )
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the depths and limits of the uplink's queues."""
         return (
             IN_FLIGHT.at(self.in_flight, self.in_flight_max),
             self._held.level(),
@@ -254,17 +255,19 @@ class SparkplugUplink:
             *self.endpoint.levels(),
         )
 
-    # Owner
+    # Callbacks of the `Owner` protocol
 
     def link_up(self) -> None:
-        """Say CONNECT, with the death of this connection as its will."""
+        """Send CONNECT with this connection's NDEATH as the will."""
         self._connecting_ns = self._clock.monotonic_ns()
         topic, payload = self.node.begin(self._number(), self._now_ms())
         will = Will(topic=topic.decode(), payload=payload, qos=1, retain=False)
         self.session.connect(self._clock.monotonic_ns(), will=will, password=self._password())
 
     def link_closing(self) -> None:
-        """Say that we leave (tck-id-operational-behavior-edge-node-intentional-disconnect-ndeath)."""
+        """Publish NDEATH and disconnect
+        (tck-id-operational-behavior-edge-node-intentional-disconnect-ndeath).
+        """
         if self.session.state is not State.CONNECTED:
             return
         self._is_accepted = False
@@ -274,11 +277,11 @@ class SparkplugUplink:
         topic, payload = self.node.death(self._now_ms())
         if self.session.publish(topic, payload, qos=0, retain=False, token=None):
             self.session.disconnect()
-        elif self._is_v5:  # no room for it: the will says the same
+        elif self._is_v5:  # the window is full, so let the broker publish the will
             self.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)
 
     def link_down(self, reason: str) -> None:
-        """The journal takes over; what was not confirmed comes from it again."""
+        """Handle a lost connection. Unconfirmed records are later resent from the journal."""
         now_ns, is_hang_up = self._clock.monotonic_ns(), self._is_accepted and reason.startswith(BY_PEER)
         self._is_accepted = False
         is_explained = is_hang_up and self._subscriptions.hung_up(now_ns, was_alone=not self.node.is_alive)
@@ -293,8 +296,8 @@ class SparkplugUplink:
         self._sender.reset()
 
     def link_events(self, events: list[Event]) -> None:
-        """What the broker said."""
-        is_news = bool(self._sender.out)  # what only went out makes room, where there was none
+        """Handle session events, then send whatever is due."""
+        is_news = bool(self._sender.out)  # drained output matters only if messages are waiting for space
         for event in events:
             if event.__class__ is Acknowledged:
                 if self._sender.has_left and _DEATH in event.tokens:
@@ -326,9 +329,9 @@ class SparkplugUplink:
             if self._echoes is not None:
                 has_reason_codes = self._is_v5 and event.server.maximum_qos > 0
                 self._echoes.connected(self._broker(), has_reason_codes=has_reason_codes)
-            wanted = [Subscription(filter=name, qos=1) for name in self._filters]
+            subscriptions = [Subscription(filter=name, qos=1) for name in self._filters]
             self._is_accepted = True
-            self._subscriptions.connected(wanted, now_ns)
+            self._subscriptions.connected(subscriptions, now_ns)
             self._check_subscribed()
             if self._alarm is not None:
                 self._alarm.set(now_ns + LOOK_EVERY_NS)
@@ -337,7 +340,8 @@ class SparkplugUplink:
             self._check_subscribed()
         elif isinstance(event, Rejected) and event.token is _DEATH:
             self._death_answered(describe(event.reason))
-        elif isinstance(event, TooLarge):  # births are measured before: one of a single device that grew
+        # births are checked beforehand, so a single device's DBIRTH has grown
+        elif isinstance(event, TooLarge):
             self.endpoint.drop(f"a message of {event.size_bytes} bytes, the broker takes {event.limit_bytes}")
         else:
             self._entrance.closed(event)
@@ -351,7 +355,7 @@ class SparkplugUplink:
             _log.info("births wait", extra={"uplink": self.name, "for": waits_for})
 
     def _heard(self, message: Message) -> None:
-        """A command, or the state of the primary host. No answer is due, so the broker may forget it."""
+        """Handle a command or the primary host's STATE, and acknowledge it at once, as no response is due."""
         now_ns = self._clock.monotonic_ns()
         try:
             with isolated():
@@ -371,14 +375,17 @@ class SparkplugUplink:
         self.session.acknowledge(message)
 
     def _leave(self) -> None:
-        """tck-id-operational-behavior-edge-node-termination-host-offline; the endpoint connects anew."""
+        """Disconnect because the primary host is offline. The endpoint then reconnects.
+
+        See tck-id-operational-behavior-edge-node-termination-host-offline.
+        """
         _log.warning(
             "the primary host is offline: values are kept on disk until it is back",
             extra={"uplink": self.name, "host": self.node.primary_host},
         )
         self._feed.offline()
         self.link_closing()
-        if self.session.state is State.CONNECTED:  # no room for a farewell: the will says it
+        if self.session.state is State.CONNECTED:  # NDEATH could not be queued, so rely on the will
             self.endpoint.drop("the primary host is offline")
         elif self._alarm is not None:
             self._alarm.set(self._clock.monotonic_ns() + LEAVE_NS)
@@ -397,11 +404,11 @@ class SparkplugUplink:
             self._forbidden.dropped(topics, echoes.no_echo, now_ns)
         self.endpoint.drop(f"{topics[0]}: {echoes.no_echo}")
 
-    def _death_answered(self, refusal: str) -> None:
+    def _death_answered(self, rejection: str) -> None:
         """Handle the response to an NDEATH of QoS 1. The endpoint then reconnects."""
         assert self._echoes is not None
-        if refusal:
-            self._echoes.death_refused(refusal)
+        if rejection:
+            self._echoes.death_refused(rejection)
             self.endpoint.drop(self._echoes.refusal)
             return
         _log.info("the broker sends no echo but accepts NDEATH; reconnecting", extra={"uplink": self.name})
@@ -411,7 +418,7 @@ class SparkplugUplink:
         if self._alarm is not None:
             self._alarm.set(self._clock.monotonic_ns() + LEAVE_NS)
 
-    # Time
+    # Periodic checks
 
     def _look(self, now_ns: int) -> None:
         if self.session.state is State.OVER:

@@ -1,4 +1,4 @@
-"""Bytes to control packets, MQTT 5.0 and 3.1.1 (§3 of both). Raises `Violation`, nothing else."""
+"""Decodes MQTT 5.0 and 3.1.1 control packets (§3 of both). Raises only `Violation`."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ FIXED_HEADER_BYTES_MAX: Final = 5  # MQTT 5.0 §2.1.1
 
 
 def extent(data: bytes, position: int) -> tuple[int, int]:
-    """(bytes of its fixed header, Remaining Length) of the packet at `position`.
+    """Return the fixed header size and the Remaining Length of the packet at `position`.
 
-    The length is -1 while the header, of which that many bytes are there, is not whole.
+    If the header is incomplete, return the number of bytes available and -1.
     """
     length, shift, at = 0, 0, position + 1
     while at < len(data):
@@ -62,7 +62,7 @@ def extent(data: bytes, position: int) -> tuple[int, int]:
 
 
 def decode(first: int, body: bytes, version: Version) -> Packet:
-    """One control packet: its first byte, and what follows its Remaining Length."""
+    """Decode a control packet from its first byte and the bytes after its Remaining Length."""
     try:
         packet_type = PacketType(first >> 4)
     except ValueError:
@@ -99,7 +99,8 @@ def _publish(flags: int, body: bytes, version: Version) -> Publish:
     topic = reader.text("topic name")
     packet_id = reader.packet_id() if qos else 0
     properties = _properties(reader, Carrier.PUBLISH, version)
-    if topic or properties.topic_alias is None:  # §3.3.2.3.4: an alias stands for an empty Topic Name
+    # §3.3.2.3.4: the Topic Name may be empty if there is an alias
+    if topic or properties.topic_alias is None:
         _check_name(topic, "PUBLISH, topic")
     if properties.response_topic is not None:
         _check_name(properties.response_topic, "PUBLISH, response topic (MQTT 5.0 section 3.3.2.3.5)")
@@ -115,7 +116,10 @@ def _publish(flags: int, body: bytes, version: Version) -> Publish:
 
 
 def _acknowledgement(reader: Reader, packet_type: PacketType, version: Version) -> Acknowledgement:
-    """Reason Code and properties may be left out (MQTT 5.0 §3.4.2.1, §3.4.2.2.1; alike §3.5 to §3.7)."""
+    """Decode an acknowledgement.
+
+    Reason Code and properties are optional (MQTT 5.0 §3.4.2.1, §3.4.2.2.1; likewise §3.5 to §3.7).
+    """
     packet_id, reason, properties = reader.packet_id(), 0, props.NONE
     if version is Version.V5 and reader.remaining():
         reason = reader.uint(1, "reason code")
@@ -158,7 +162,7 @@ def _auth(reader: Reader, _type: PacketType, version: Version) -> Auth:
 
 
 def _reason(reader: Reader, carrier: Carrier) -> tuple[int, Properties]:
-    """Both may be left out (MQTT 5.0 §3.14.2.1, §3.14.2.2.1, §3.15.2.1)."""
+    """Decode the optional Reason Code and properties (MQTT 5.0 §3.14.2.1, §3.14.2.2.1, §3.15.2.1)."""
     if not reader.remaining():
         return 0, props.NONE
     reason = reader.uint(1, "reason code")
@@ -252,21 +256,21 @@ def _unsubscribe(reader: Reader, _type: PacketType, version: Version) -> Unsubsc
     return Unsubscribe(packet_id=packet_id, filters=tuple(filters), properties=properties)
 
 
-def _check_name(topic: str, where: str) -> None:
-    if fault := topics.name_fault(topic.encode()):
-        raise protocol_error(f"{where} {topic!r}", found=fault, expected="a topic name")
+def _check_name(topic: str, context: str) -> None:
+    if problem := topics.name_fault(topic.encode()):
+        raise protocol_error(f"{context} {topic!r}", found=problem, expected="a topic name")
 
 
 def _filter(reader: Reader) -> str:
     topic_filter = reader.text("topic filter")
-    if fault := topics.filter_fault(topic_filter):
-        raise protocol_error(f"{reader.where}, {topic_filter!r}", found=fault, expected="a topic filter")
+    if problem := topics.filter_fault(topic_filter):
+        raise protocol_error(f"{reader.where}, {topic_filter!r}", found=problem, expected="a topic filter")
     return topic_filter
 
 
-def _not_empty(filters: list[str] | list[Subscription], where: str) -> None:
+def _not_empty(filters: list[str] | list[Subscription], context: str) -> None:
     if not filters:
-        raise protocol_error(where, found="no topic filter", expected="one or more")
+        raise protocol_error(context, found="no topic filter", expected="one or more")
 
 
 _Decoder = Callable[[Reader, PacketType, Version], Packet]

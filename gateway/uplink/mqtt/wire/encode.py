@@ -1,4 +1,4 @@
-"""Control packets to bytes, MQTT 5.0 and 3.1.1 (§3 of both)."""
+"""Encodes MQTT 5.0 and 3.1.1 control packets (§3 of both)."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _CONNECT_CLEAN_START: Final = 0x02
 
 
 def encode(packet: Packet, version: Version) -> bytes:
-    """One control packet. Raises LocalProtocolError for what the standard forbids to send."""
+    """Encode a control packet. Raises LocalProtocolError if the standard forbids sending it."""
     match packet:
         case Publish():
             return _publish(packet, version)
@@ -71,7 +71,7 @@ def encode(packet: Packet, version: Version) -> bytes:
 
 
 def acknowledgement(packet: Acknowledgement, version: Version) -> bytes:
-    """PUBACK, PUBREC, PUBREL or PUBCOMP; success without properties is four bytes (§3.4.2.1)."""
+    """Encode PUBACK, PUBREC, PUBREL or PUBCOMP. Success without properties takes four bytes (§3.4.2.1)."""
     body = _packet_id(packet.packet_id)
     encoded = _properties(packet.properties, Carrier(packet.type), version) if version is Version.V5 else b""
     if version is Version.V5 and (packet.reason or len(encoded) > 1):
@@ -102,16 +102,16 @@ def _properties(properties: Properties, carrier: Carrier, version: Version) -> b
     return b""
 
 
-def _qos(qos: int, what: str) -> int:
+def _qos(qos: int, context: str) -> int:
     if qos not in (0, 1, 2):
-        raise LocalProtocolError(f"{what}: found QoS {qos}, expected 0, 1 or 2 (MQTT 5.0 section 3.3.1.2)")
+        raise LocalProtocolError(f"{context}: found QoS {qos}, expected 0, 1 or 2 (MQTT 5.0 section 3.3.1.2)")
     return qos
 
 
-def _topic(topic: str, what: str) -> bytes:
-    if fault := topics.name_fault(topic.encode("utf-8", "surrogatepass")):
-        raise LocalProtocolError(f"{what}, topic {topic!r}: found {fault}")
-    return fields.text(topic, what=f"{what}, topic")
+def _topic(topic: str, context: str) -> bytes:
+    if problem := topics.name_fault(topic.encode("utf-8", "surrogatepass")):
+        raise LocalProtocolError(f"{context}, topic {topic!r}: found {problem}")
+    return fields.text(topic, what=f"{context}, topic")
 
 
 def _publish(packet: Publish, version: Version) -> bytes:
@@ -188,10 +188,10 @@ def _options(subscription: Subscription, version: Version) -> int:
     return options
 
 
-def _filter(topic_filter: str, what: str) -> bytes:
-    if fault := topics.filter_fault(topic_filter):
-        raise LocalProtocolError(f"{what}, filter {topic_filter!r}: found {fault}")
-    return fields.text(topic_filter, what=f"{what}, filter")
+def _filter(topic_filter: str, context: str) -> bytes:
+    if problem := topics.filter_fault(topic_filter):
+        raise LocalProtocolError(f"{context}, filter {topic_filter!r}: found {problem}")
+    return fields.text(topic_filter, what=f"{context}, filter")
 
 
 def _unsubscribe(packet: Unsubscribe, version: Version) -> bytes:
@@ -219,5 +219,5 @@ def _reason(packet: Disconnect | Auth, carrier: Carrier, version: Version) -> by
         return b""
     encoded = props.encode_with_length(packet.properties, carrier)
     if len(encoded) == 1 and not packet.reason:
-        return b""  # MQTT 5.0 §3.14.2.1 and §3.15.2.1: both may be left out
+        return b""  # MQTT 5.0 §3.14.2.1 and §3.15.2.1: reason code and properties are optional
     return bytes((packet.reason,)) + encoded

@@ -1,4 +1,4 @@
-"""What a `ClientSession` tells its owner. `reason` is a Reason Code byte; `reasons.describe` names it."""
+"""Events that a `ClientSession` returns. `reason` is a Reason Code byte; `reasons.describe` formats it."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from gateway.uplink.mqtt.wire.properties import NONE, Properties
 
 
 class Server(msgspec.Struct, frozen=True, kw_only=True):
-    """What the server grants on this link (CONNACK, MQTT 5.0 §3.2.2.3), with the standard's defaults."""
+    """The server's limits and capabilities from CONNACK (MQTT 5.0 §3.2.2.3), with the standard's defaults."""
 
     receive_maximum: int = 65_535
     maximum_qos: int = 2
     retain_available: bool = True
     maximum_packet_size: int | None = None  # bytes; None: only the protocol's own limit
     topic_alias_maximum: int = 0
-    keep_alive_s: int = 0  # in force: Server Keep Alive, or ours
-    session_expiry_s: int = 0  # in force: the server's, or ours
+    keep_alive_s: int = 0  # effective value: Server Keep Alive, or else the client's
+    session_expiry_s: int = 0  # effective value: the server's, or else the client's
     wildcard_subscription_available: bool = True
     subscription_identifier_available: bool = True
     shared_subscription_available: bool = True
@@ -29,7 +29,7 @@ class Server(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Connected(msgspec.Struct, frozen=True, kw_only=True):
-    """The server accepted us. Without `session_present` it knows no subscription of ours: subscribe again."""
+    """The server accepted the connection. If `session_present` is false, the client must resubscribe."""
 
     session_present: bool
     client_id: str
@@ -37,7 +37,7 @@ class Connected(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Refused(msgspec.Struct, frozen=True, kw_only=True):
-    """CONNACK with a failure; the link is of no more use. 3.1.1 return codes come as 5.0 reasons."""
+    """The server rejected the connection in CONNACK. 3.1.1 return codes are mapped to 5.0 reason codes."""
 
     reason: int
     reason_string: str = ""
@@ -45,13 +45,13 @@ class Refused(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Acknowledged(msgspec.Struct, frozen=True, gc=False):
-    """These publishes are done, in order: PUBACK, PUBCOMP, or drained to the wire for QoS 0."""
+    """Completed publishes, in order: by PUBACK or PUBCOMP, or for QoS 0 by draining the write buffer."""
 
     tokens: list[object]
 
 
 class Rejected(msgspec.Struct, frozen=True, kw_only=True):
-    """The server refused this publish, or does not allow its QoS or RETAIN (then it was not sent)."""
+    """The server rejected a publish, or it was not sent because the server disallows its QoS or RETAIN."""
 
     token: object
     reason: int
@@ -67,13 +67,16 @@ class TooLarge(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Unsent(msgspec.Struct, frozen=True):
-    """The link went before these QoS 0 publishes drained: unknown whether they went out; not kept."""
+    """QoS 0 publishes that had not drained when the connection closed.
+
+    They may or may not have been sent. The session does not keep them.
+    """
 
     tokens: list[object]
 
 
 class Message(msgspec.Struct, frozen=True, kw_only=True):
-    """A publish for us. QoS 1 and 2: `acknowledge(message)` once it is safe."""
+    """An incoming publish. For QoS 1 and 2, call `acknowledge(message)` once it has been handled safely."""
 
     topic: str
     payload: bytes
@@ -82,13 +85,11 @@ class Message(msgspec.Struct, frozen=True, kw_only=True):
     dup: bool
     packet_id: int = 0
     properties: Properties = NONE
-    skipped_bytes: int = (
-        0  # of a payload beyond our Maximum Packet Size, which 3.1.1 cannot announce: all of it
-    )
+    skipped_bytes: int = 0  # size of a payload dropped for exceeding our Maximum Packet Size (3.1.1 only)
 
 
 class Subscribed(msgspec.Struct, frozen=True, kw_only=True):
-    """One result for each filter, in order: the granted QoS, or a failure (0x80 and above)."""
+    """The result of a SUBSCRIBE for each filter, in order: the granted QoS, or a failure (0x80 and above)."""
 
     request: int
     results: tuple[int, ...]
@@ -96,7 +97,7 @@ class Subscribed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Unsubscribed(msgspec.Struct, frozen=True, kw_only=True):
-    """One result for each filter, in order; all 0 in 3.1.1, which has none."""
+    """The result of an UNSUBSCRIBE for each filter, in order. All are 0 in 3.1.1, which has no results."""
 
     request: int
     results: tuple[int, ...]
@@ -104,7 +105,7 @@ class Unsubscribed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Disconnected(msgspec.Struct, frozen=True, kw_only=True):
-    """The server sent DISCONNECT and says why (5.0 only); drop the link."""
+    """The server sent DISCONNECT with a reason (5.0 only). The caller must close the connection."""
 
     reason: int
     reason_string: str = ""
@@ -112,13 +113,13 @@ class Disconnected(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RoundTrip(msgspec.Struct, frozen=True):
-    """PINGRESP to a `round_trip`: the server, which reads in order, has read every QoS 0 sent before it."""
+    """The PINGRESP for a `round_trip` call. The server has read every QoS 0 publish sent before it."""
 
     token: object
 
 
 class NoResponse(msgspec.Struct, frozen=True, kw_only=True):
-    """The server is silent where it owes `expected` (CONNACK, PINGRESP, SUBACK, UNSUBACK); drop the link."""
+    """Timeout waiting for `expected` (CONNACK, PINGRESP, SUBACK or UNSUBACK). Close the connection."""
 
     expected: str
     waited_ns: int

@@ -1,4 +1,4 @@
-"""Data representation (MQTT 5.0 §1.5): integers, strings and binary data, read and written."""
+"""Encodes and decodes MQTT integers, strings and binary data (MQTT 5.0 §1.5)."""
 
 from __future__ import annotations
 
@@ -12,25 +12,25 @@ VARINT_BYTES_MAX: Final = 4  # MQTT 5.0 §1.5.5
 
 
 class Violation(RemoteProtocolError):
-    """The server broke MQTT. `reason` is what a DISCONNECT tells it (MQTT 5.0 §4.13)."""
+    """The server violated the MQTT protocol. `reason` is the code to send in DISCONNECT (MQTT 5.0 §4.13)."""
 
-    def __init__(self, where: str, *, found: str, expected: str, reason: ReasonCode) -> None:
-        super().__init__(f"{where}: found {found}, expected {expected}")
+    def __init__(self, context: str, *, found: str, expected: str, reason: ReasonCode) -> None:
+        super().__init__(f"{context}: found {found}, expected {expected}")
         self.reason = reason
 
 
-def malformed(where: str, *, found: str, expected: str) -> Violation:
-    """A packet that cannot be parsed (MQTT 5.0 §1.2, Malformed Packet)."""
-    return Violation(where, found=found, expected=expected, reason=ReasonCode.MALFORMED_PACKET)
+def malformed(context: str, *, found: str, expected: str) -> Violation:
+    """Return the error for a packet that cannot be parsed (MQTT 5.0 §1.2, Malformed Packet)."""
+    return Violation(context, found=found, expected=expected, reason=ReasonCode.MALFORMED_PACKET)
 
 
-def protocol_error(where: str, *, found: str, expected: str) -> Violation:
-    """A packet that parses, with something the state or the standard forbids (MQTT 5.0 §1.2)."""
-    return Violation(where, found=found, expected=expected, reason=ReasonCode.PROTOCOL_ERROR)
+def protocol_error(context: str, *, found: str, expected: str) -> Violation:
+    """Return the error for a well-formed packet that the state or the standard forbids (MQTT 5.0 §1.2)."""
+    return Violation(context, found=found, expected=expected, reason=ReasonCode.PROTOCOL_ERROR)
 
 
 def varint(value: int) -> bytes:
-    """A Variable Byte Integer in its shortest form (MQTT 5.0 §1.5.5), 0 to 268,435,455."""
+    """Encode a Variable Byte Integer (0 to 268,435,455) in its shortest form (MQTT 5.0 §1.5.5)."""
     if value < 0x80:
         if value < 0:
             raise LocalProtocolError(f"variable byte integer: found {value}, expected 0 to {VARINT_MAX}")
@@ -46,7 +46,7 @@ def varint(value: int) -> bytes:
 
 
 def uint(value: int, size_bytes: int, *, what: str) -> bytes:
-    """A big-endian integer of 1, 2 or 4 bytes (MQTT 5.0 §1.5.2, §1.5.3)."""
+    """Encode a big-endian integer of 1, 2 or 4 bytes (MQTT 5.0 §1.5.2, §1.5.3)."""
     try:
         return value.to_bytes(size_bytes, "big")
     except OverflowError:
@@ -55,14 +55,14 @@ def uint(value: int, size_bytes: int, *, what: str) -> bytes:
 
 
 def binary(value: bytes, *, what: str) -> bytes:
-    """Binary Data (MQTT 5.0 §1.5.6), at most 65,535 bytes."""
+    """Encode Binary Data of at most 65,535 bytes (MQTT 5.0 §1.5.6)."""
     if len(value) > STRING_BYTES_MAX:
         raise LocalProtocolError(f"{what}: found {len(value)} bytes, expected at most {STRING_BYTES_MAX}")
     return len(value).to_bytes(2, "big") + value
 
 
 def text(value: str, *, what: str) -> bytes:
-    """A UTF-8 Encoded String without U+0000 (MQTT 5.0 §1.5.4), at most 65,535 bytes."""
+    """Encode a UTF-8 string of at most 65,535 bytes without U+0000 (MQTT 5.0 §1.5.4)."""
     if "\0" in value:
         raise LocalProtocolError(f"{what}: found U+0000 in {value!r}, expected a string without it")
     try:
@@ -72,7 +72,7 @@ def text(value: str, *, what: str) -> bytes:
 
 
 class Reader:
-    """Reads the fields of one packet in order. Raises `Violation` where they do not fit."""
+    """Reads the fields of one packet in order. Raises `Violation` if they are truncated or invalid."""
 
     __slots__ = ("_data", "_end", "_pos", "where")
 
@@ -83,15 +83,15 @@ class Reader:
         self.where: Final = where
 
     def remaining(self) -> int:
-        """Bytes not read yet."""
+        """Return the number of unread bytes."""
         return self._end - self._pos
 
-    def take(self, count: int, what: str) -> bytes:
-        """The next `count` bytes."""
+    def take(self, count: int, field_name: str) -> bytes:
+        """Read the next `count` bytes."""
         start = self._pos
         if count > self._end - start:
             raise malformed(
-                f"{self.where}, {what} at byte {start}",
+                f"{self.where}, {field_name} at byte {start}",
                 found=f"{self._end - start} bytes left",
                 expected=f"{count}",
             )
@@ -99,29 +99,29 @@ class Reader:
         return self._data[start : self._pos]
 
     def uint(self, size_bytes: int, what: str) -> int:
-        """A big-endian integer."""
+        """Read a big-endian unsigned integer."""
         return int.from_bytes(self.take(size_bytes, what), "big")
 
-    def varint(self, what: str) -> int:
-        """A Variable Byte Integer of at most four bytes (MQTT 5.0 §1.5.5)."""
+    def varint(self, field_name: str) -> int:
+        """Read a Variable Byte Integer of at most four bytes (MQTT 5.0 §1.5.5)."""
         value = 0
         for shift in range(0, 7 * VARINT_BYTES_MAX, 7):
-            byte = self.uint(1, what)
+            byte = self.uint(1, field_name)
             value |= (byte & 0x7F) << shift
             if byte < 0x80:
                 return value
         raise malformed(
-            f"{self.where}, {what} (MQTT 5.0 section 1.5.5)",
+            f"{self.where}, {field_name} (MQTT 5.0 section 1.5.5)",
             found="a fifth byte announced",
             expected="a variable byte integer of at most 4 bytes",
         )
 
     def binary(self, what: str) -> bytes:
-        """Binary Data (MQTT 5.0 §1.5.6)."""
+        """Read length-prefixed Binary Data (MQTT 5.0 §1.5.6)."""
         return self.take(self.uint(2, what), what)
 
     def text(self, what: str) -> str:
-        """A UTF-8 Encoded String (MQTT 5.0 §1.5.4): neither ill-formed, nor with surrogates, nor U+0000."""
+        """Read a UTF-8 string, rejecting ill-formed data, surrogates and U+0000 (MQTT 5.0 §1.5.4)."""
         raw = self.binary(what)
         try:
             value = raw.decode("utf-8")
@@ -140,7 +140,7 @@ class Reader:
         return value
 
     def packet_id(self) -> int:
-        """A Packet Identifier, never zero (MQTT 5.0 §2.2.1)."""
+        """Read a Packet Identifier, which must not be zero (MQTT 5.0 §2.2.1)."""
         value = self.uint(2, "packet identifier")
         if not value:
             raise protocol_error(
@@ -149,11 +149,11 @@ class Reader:
         return value
 
     def rest(self) -> bytes:
-        """Everything that is left."""
+        """Read all remaining bytes."""
         return self.take(self.remaining(), "payload")
 
     def done(self) -> None:
-        """Nothing may be left."""
+        """Raise `Violation` if any bytes are unread."""
         if self._pos != self._end:
             raise malformed(
                 self.where, found=f"{self._end - self._pos} bytes more", expected=f"{self._pos} bytes in all"

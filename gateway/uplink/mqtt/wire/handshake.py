@@ -1,4 +1,4 @@
-"""CONNECT from the settings, and what CONNACK grants (MQTT 5.0 §3.1, §3.2)."""
+"""Builds CONNECT from the settings and interprets CONNACK (MQTT 5.0 §3.1, §3.2)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _RECEIVE_MAXIMUM_DEFAULT: Final = 65_535  # MQTT 5.0 §3.1.2.11.3 and §3.2.2.3.
 
 
 def connect_bytes(settings: Settings, *, client_id: str, clean_start: bool) -> bytes:
-    """The CONNECT packet."""
+    """Return the encoded CONNECT packet."""
     return encode(
         Connect(
             client_id=client_id,
@@ -34,7 +34,7 @@ def connect_bytes(settings: Settings, *, client_id: str, clean_start: bool) -> b
 
 
 def refusal(packet: Connack, version: Version) -> Refused | None:
-    """Why the server does not take us; None when it does. Raises `Violation`."""
+    """Return a `Refused` event if CONNACK reports a failure, otherwise None. Raises `Violation`."""
     reason = packet.reason
     if version is Version.V311:
         if reason not in CONNECT_RETURN_CODES:
@@ -54,7 +54,7 @@ def refusal(packet: Connack, version: Version) -> Refused | None:
 
 
 def old_refusal(body: bytes) -> Refused | None:
-    """A refusal without properties: so answers a server of 3.1.1 to CONNECT of 5.0 (3.1.1 §3.1.2.2)."""
+    """Parse a 3.1.1 server's rejection of a 5.0 CONNECT (3.1.1 §3.1.2.2). Return None for other CONNACKs."""
     if len(body) != 2 or not body[1]:
         return None
     reason = CONNECT_RETURN_CODES.get(body[1], ReasonCode.UNSUPPORTED_PROTOCOL_VERSION)
@@ -62,7 +62,7 @@ def old_refusal(body: bytes) -> Refused | None:
 
 
 def granted(properties: Properties, settings: Settings) -> Server:
-    """CONNACK properties with the defaults the standard gives to absent ones (MQTT 5.0 §3.2.2.3)."""
+    """Return the server's limits from CONNACK, with defaults for absent properties (MQTT 5.0 §3.2.2.3)."""
 
     def one(value: int | None, default: int) -> int:
         return default if value is None else value

@@ -1,4 +1,4 @@
-"""Publishes from the server: topic aliases, exactly once by packet identifier, answers in order."""
+"""Handles incoming publishes: topic aliases, QoS 2 deduplication and ordered acknowledgements."""
 
 from __future__ import annotations
 
@@ -18,14 +18,15 @@ _REPLY: Final = {1: PacketType.PUBACK, 2: PacketType.PUBREC}
 
 
 class _Lane:
-    """Messages of one QoS that wait for the owner. PUBACKs and PUBRECs keep the order of arrival (§4.6)."""
+    """Unacknowledged messages of one QoS. PUBACK and PUBREC are sent in the order of arrival (§4.6)."""
 
     __slots__ = ("decided", "held", "order")
 
     def __init__(self) -> None:
-        self.order: Final[OrderedDict[int, None]] = OrderedDict()  # arrived on this link, not answered yet
-        self.held: Final[dict[int, Message]] = {}  # given to the owner, not answered yet
-        self.decided: Final[dict[int, int]] = {}  # the owner's answers that wait for their turn
+        # received on this connection, not yet acknowledged
+        self.order: Final[OrderedDict[int, None]] = OrderedDict()
+        self.held: Final[dict[int, Message]] = {}  # delivered to the caller, not yet acknowledged
+        self.decided: Final[dict[int, int]] = {}  # the caller's reason codes, waiting for earlier messages
 
     def clear(self) -> None:
         self.order.clear()
@@ -34,10 +35,10 @@ class _Lane:
 
 
 class Incoming:
-    """State of the server's publishes. That of QoS 2 belongs to the session, the rest to a link.
+    """The state of incoming publishes. QoS 2 state lasts for the session, the rest for one connection.
 
-    Bounded by `Settings.receive_maximum` and `receive_overrun_max` in 5.0, by the 65,535 packet identifiers
-    in 3.1.1.
+    Bounded by `Settings.receive_maximum` and `receive_overrun_max` in 5.0, and by the 65,535 packet
+    identifiers in 3.1.1.
     """
 
     __slots__ = ("_aliases", "_lanes", "_on_this_link", "_out", "_received", "_settings")
@@ -46,25 +47,25 @@ class Incoming:
         self._settings: Final = settings
         self._out: Final = out
         self._lanes: Final = {1: _Lane(), 2: _Lane()}
-        self._received: Final[set[int]] = set()  # QoS 2, PUBREC sent, PUBREL not yet here
+        self._received: Final[set[int]] = set()  # QoS 2: PUBREC sent, PUBREL not yet received
         self._on_this_link: Final[set[int]] = set()  # QoS 2 that count against our Receive Maximum
         self._aliases: Final[dict[int, str]] = {}
 
     def open(self, *, session_present: bool) -> None:
-        """The server accepted us."""
+        """Start a connection, discarding QoS 2 state if the server has no session."""
         if not session_present:
             self._lanes[2].clear()
             self._received.clear()
 
     def close(self) -> None:
-        """The link is gone: QoS 1 will come again, QoS 2 goes on where it was."""
+        """Reset the connection's state. The server redelivers QoS 1 messages, and QoS 2 exchanges resume."""
         self._aliases.clear()
         self._on_this_link.clear()
         self._lanes[1].clear()
         self._lanes[2].order.clear()
 
     def publish(self, packet: Publish, *, skipped_bytes: int = 0) -> Message | None:
-        """The message for the owner; None for a QoS 2 message it already has (MQTT 5.0 §4.3.3)."""
+        """Handle a PUBLISH and return its message, or None for a QoS 2 duplicate (MQTT 5.0 §4.3.3)."""
         topic = self._topic(packet)
         if packet.qos:
             lane, packet_id = self._lanes[packet.qos], packet.packet_id
@@ -96,7 +97,7 @@ class Incoming:
         return message
 
     def acknowledge(self, message: Message, reason: int) -> bool:
-        """Take the owner's answer. False: too late, the message is not ours to answer any more."""
+        """Queue the acknowledgement of a message. Return False if the message is no longer pending."""
         if not message.qos:
             return True
         lane = self._lanes[message.qos]
@@ -109,7 +110,7 @@ class Incoming:
         return True
 
     def pubrel(self, packet: Acknowledgement) -> bool:
-        """PUBREL: the identifier is free again. False: it was not in use (MQTT 5.0 §4.3.3)."""
+        """Handle PUBREL and free the identifier. Return False if it was not in use (MQTT 5.0 §4.3.3)."""
         if packet.packet_id in self._lanes[2].held:
             raise protocol_error(
                 "PUBREL (MQTT 5.0 section 4.3.3)",
@@ -126,7 +127,7 @@ class Incoming:
         return is_known
 
     def _answer(self, qos: int) -> None:
-        """Send what has been decided, up to the first message that still waits for its owner."""
+        """Send acknowledgements in order, up to the first message that the caller has not acknowledged."""
         lane = self._lanes[qos]
         while lane.order:
             packet_id = next(iter(lane.order))
@@ -162,14 +163,14 @@ class Incoming:
             )
 
     def _topic(self, packet: Publish) -> str:
-        """The topic, through the aliases of this link (MQTT 5.0 §3.3.2.3.4)."""
+        """Return the packet's topic, resolving topic aliases (MQTT 5.0 §3.3.2.3.4)."""
         alias = packet.properties.topic_alias
         if alias is None:
             return packet.topic
-        where = "PUBLISH, topic alias (MQTT 5.0 section 3.3.2.3.4)"
+        context = "PUBLISH, topic alias (MQTT 5.0 section 3.3.2.3.4)"
         if alias > self._settings.topic_alias_maximum:
             raise Violation(
-                where,
+                context,
                 found=str(alias),
                 expected=f"at most our Topic Alias Maximum {self._settings.topic_alias_maximum}",
                 reason=ReasonCode.TOPIC_ALIAS_INVALID,
@@ -178,6 +179,6 @@ class Incoming:
             self._aliases[alias] = packet.topic
         elif alias not in self._aliases:
             raise protocol_error(
-                where, found=f"{alias} without a topic", expected="a topic with its first use"
+                context, found=f"{alias} without a topic", expected="a topic with its first use"
             )
         return self._aliases[alias]

@@ -8,11 +8,11 @@ from gateway.core.clock import NS_PER_S
 
 
 class KeepAlive:
-    """Times of one link, all monotonic nanoseconds.
+    """Keep-alive timing of one connection, in monotonic nanoseconds.
 
-    A PINGREQ is due when for `keep_alive_s` nothing was sent, or nothing was received: a server that vanished
-    is found also while we keep sending. The server is dead when after a PINGREQ nothing at all came for the
-    response timeout, nor did it take anything of much that was sent.
+    A PINGREQ is due when nothing was sent, or nothing was received, for `keep_alive_s`. A dead server is thus
+    detected even while the client keeps sending. The server counts as dead if, for the response timeout after
+    a PINGREQ, it sends nothing and reads none of the buffered data.
     """
 
     __slots__ = ("_interval_ns", "_moved_ns", "_pings", "_received_ns", "_sent_ns", "_timeout_ns")
@@ -22,50 +22,50 @@ class KeepAlive:
         self._interval_ns = 0
         self._sent_ns = 0
         self._received_ns = 0
-        self._moved_ns = 0  # the peer took something of much that we had sent
-        # (when, token) of each PINGREQ without its answer: a few round trips, and ours, as many as fit in the
-        # response timeout
+        self._moved_ns = 0  # when the peer last read from a large write buffer
+        # (time, token) of each unanswered PINGREQ. Bounded by a few round-trip probes plus the keep-alive
+        # pings that fit in the response timeout.
         self._pings: list[tuple[int, object]] = []
 
     def start(self, *, keep_alive_s: int, now_ns: int) -> None:
-        """The server has accepted us; 0 seconds turns it off."""
+        """Start timing once the server has accepted the connection. An interval of 0 disables keep-alive."""
         self._interval_ns = keep_alive_s * NS_PER_S
         self._sent_ns = self._received_ns = self._moved_ns = now_ns
         self._pings.clear()
 
     def stop(self) -> None:
-        """No link."""
+        """Stop timing because the connection has ended."""
         self._interval_ns = 0
         self._pings.clear()
 
     def sent(self, now_ns: int) -> None:
-        """Something went out."""
+        """Record that data was sent."""
         self._sent_ns = now_ns
 
     def received(self, now_ns: int) -> None:
-        """Something came in."""
+        """Record that data was received."""
         self._received_ns = now_ns
 
     def moved(self, now_ns: int) -> None:
-        """The peer is still taking what we sent."""
+        """Record that the peer is still reading buffered data."""
         self._moved_ns = now_ns
 
     def pinged(self, now_ns: int, token: object = None) -> None:
-        """A PINGREQ was queued; `token` comes back with its answer."""
+        """Record a queued PINGREQ. `answered` returns `token` when the response arrives."""
         self._sent_ns = now_ns
         self._pings.append((now_ns, token))
 
     def answered(self) -> object:
-        """PINGRESP: the token of the oldest PINGREQ without an answer (MQTT 5.0 §3.12.4: one for each)."""
+        """Handle PINGRESP and return the token of the oldest unanswered PINGREQ (MQTT 5.0 §3.12.4)."""
         return self._pings.pop(0)[1] if self._pings else None
 
     @property
     def round_trips(self) -> int:
-        """How many PINGREQ with a token wait for their answer."""
+        """The number of unanswered PINGREQs that have a token."""
         return sum(token is not None for _at, token in self._pings)
 
     def ping_ns(self) -> int | None:
-        """When the next PINGREQ is due."""
+        """Return when the next PINGREQ is due, or None if keep-alive is off."""
         if not self._interval_ns:
             return None
         if self._pings:
@@ -73,11 +73,11 @@ class KeepAlive:
         return min(self._sent_ns, self._received_ns) + self._interval_ns
 
     def dead_ns(self) -> int | None:
-        """When the server counts as dead; None while no PINGREQ waits for its answer."""
+        """Return when the server counts as dead, or None if no PINGREQ is outstanding."""
         if not self._pings:
             return None
         return max(self._pings[0][0], self._received_ns, self._moved_ns) + self._timeout_ns
 
     def silent_ns(self, now_ns: int) -> int:
-        """How long nothing has come in."""
+        """Return the time since data was last received."""
         return now_ns - self._received_ns

@@ -1,7 +1,7 @@
-"""Publishes to the server: packet identifiers, window, topic aliases, and sending again after a lost link.
+"""Outgoing publishes: packet identifiers, send window, topic aliases and retransmission.
 
-`publish_block` is the hot path: a message makes one dict entry and four byte strings in the output list. It
-is joined once per write.
+`publish_block` is the hot path: each message adds one dict entry and four byte strings to the output list,
+which is joined once per write.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from gateway.uplink.mqtt.wire.reasons import FAILURE, PASSING, ReasonCode
 from gateway.uplink.mqtt.wire.settings import IN_FLIGHT_MAX, Settings
 from gateway.uplink.mqtt.wire.terms import PACKET_BYTES_MAX, PACKET_ID_MAX, VARINT_MAX, Version
 
-TOPICS_REMEMBERED_MAX: Final = 65_536  # encoded topic names kept for the hot path; ours
-PROPERTIES_REMEMBERED_MAX: Final = 1_024  # property blocks known to be well-formed; ours
+TOPICS_REMEMBERED_MAX: Final = 65_536  # size of the cache of encoded topic names; not an MQTT limit
+PROPERTIES_REMEMBERED_MAX: Final = 1_024  # size of the cache of validated property blocks; not an MQTT limit
 FIXED_BYTES_MAX: Final = 2 + 2 + 4 + 3  # topic length, packet identifier, property length, alias property
 
 _BYTE_BYTE: Final = Struct(">BB").pack
@@ -31,18 +31,21 @@ _BYTE_BYTE_BYTE: Final = Struct(">BBB").pack
 _ID: Final = Struct(">H").pack
 _ID_AND_LENGTH: Final = Struct(">HB").pack
 _DUP: Final = 0x08
-_QOS_2: Final = 0x34  # the first byte of a PUBLISH is this or more exactly for QoS 2
+_QOS_2: Final = 0x34  # the first byte of a PUBLISH is at least this if and only if its QoS is 2
 _NOTHING_PERMITTED: Final[frozenset[int]] = frozenset()
 
 REPEATED: Final = object()
-"""Token of a publish whose own token came back before."""
+"""The token of a repeated publish whose original token has already been returned."""
 
 Entry: TypeAlias = tuple[object, int, bytes, bytes, bytes, int]
-"""Token, first byte, topic, properties, payload: all it takes to send it again. And its place."""
+"""A publish kept for retransmission: token, first byte, topic, properties, payload, sequence number."""
 
 
 class Outgoing:
-    """State of our publishes: `in_flight`, `released`, `reserved` of the session, the rest of one link."""
+    """The state of outgoing publishes.
+
+    `in_flight`, `released` and `reserved` last for the session, the rest for one connection.
+    """
 
     __slots__ = (
         "_aliases_left",
@@ -83,44 +86,47 @@ class Outgoing:
         self._is_paced: Final = settings.is_paced
         self._in_flight_max: Final = settings.in_flight_max
         self._qos_2_max: Final = IN_FLIGHT_MAX if self._is_v5 else settings.qos_2_in_flight_max
-        self._qos_2: Final[set[int]] = set()  # those of QoS 2 in flight
+        self._qos_2: Final[set[int]] = set()  # identifiers of QoS 2 publishes in flight
         self._packet_bytes_cap: Final = settings.outgoing_packet_size_max
-        self._out = out  # shared: bytes for the wire, in order
-        self._events: Final = events  # refusals, for the session to hand out
+        self._out = out  # output buffer shared with the session
+        self._events: Final = events  # rejection events for the session to return
         self.in_flight: Final[dict[int, Entry]] = {}  # packet identifier → publish, in the order first sent
-        self.released: Final[dict[int, bool]] = {}  # QoS 2 after PUBREC → whether PUBREL went out again
-        self.reserved: Final[set[int]] = set()  # identifiers of requests, or not safe to use in this session
-        self.unsent: Final[list[object]] = []  # tokens of QoS 0 publishes not given out yet
-        self.waiting: Final[deque[int]] = deque()  # to be sent again, beyond the window of this link
+        # QoS 2 identifiers after PUBREC → whether PUBREL was resent
+        self.released: Final[dict[int, bool]] = {}
+        # identifiers used by requests or unsafe to reuse in this session
+        self.reserved: Final[set[int]] = set()
+        self.unsent: Final[list[object]] = []  # tokens of QoS 0 publishes still in the output buffer
+        self.waiting: Final[deque[int]] = deque()  # identifiers of publishes waiting for retransmission
         self.refusals: deque[Entry] = deque(maxlen=0)  # see `ClientSession.record_refusals`
-        self.late = 0  # acknowledgements of what `doubt` had given up
+        self.late = 0  # late acknowledgements of publishes that `doubt` replaced
         self._order: Final = count()
-        self._overtaking: Final[dict[bytes, Entry]] = {}  # by topic: acknowledged before something older was
-        # given up on this link → the identifier and the place of what was sent instead
+        # by topic: a publish acknowledged before an older one
+        self._overtaking: Final[dict[bytes, Entry]] = {}
+        # identifier abandoned on this connection → identifier and sequence number of its replacement
         self._replaced: Final[dict[int, tuple[int, int]]] = {}
         self._checked_properties: Final[set[bytes]] = set()
         self._next_id = 1
         self._permitted = _NOTHING_PERMITTED
-        self._topics: dict[bytes, tuple[bytes, bytes]] = {}  # → topic field, alias property
+        self._topics: dict[bytes, tuple[bytes, bytes]] = {}  # topic → encoded topic field, alias property
         self._seen_once: Final[set[bytes]] = set()
         self._aliases_left = 0
         self._next_alias = 1
         self._packet_bytes_max = PACKET_BYTES_MAX
         self._easy_bytes = 0
-        self._limit = 0  # window of this link; what waits to be sent again counts as in flight
-        self._receive_maximum = 0  # the server's
-        self._refused_for_now: Final[dict[int, int]] = {}  # → reason
+        self._limit = 0  # send window; pending retransmissions count as in flight
+        self._receive_maximum = 0  # the server's Receive Maximum
+        self._refused_for_now: Final[dict[int, int]] = {}  # packet identifier → reason code
         self._resend_dup = 0
 
     @property
     def quota(self) -> int:
-        """How many more QoS 1 and 2 publishes are taken now (MQTT 5.0 §4.9)."""
+        """The number of further QoS 1 and 2 publishes that can be accepted now (MQTT 5.0 §4.9)."""
         return max(0, self._limit - len(self.in_flight))
 
     def publish(
         self, topic: bytes, payload: bytes, *, qos: int, retain: bool, token: object, properties: bytes = b""
     ) -> bool:
-        """Take one message; see `ClientSession.publish`."""
+        """Queue one message and return whether it was accepted. See `ClientSession.publish`."""
         first = 0x30 | qos << 1 | retain
         if (
             first not in self._permitted
@@ -162,21 +168,21 @@ class Outgoing:
         token: object,
         size_bytes_max: int,
     ) -> tuple[int, int]:
-        """Take messages as `publish` does, until one is refused or `size_bytes_max` is reached.
+        """Queue messages like `publish`, until one is declined or `size_bytes_max` is reached.
 
-        How many were taken, and the bytes of their topics and payloads.
+        Return the number queued and the total size of their topics and payloads.
         """
         first = 0x30 | qos << 1 | retain
         easy_bytes = self._easy_bytes if qos == 1 and first in self._permitted else -1
         in_flight, reserved, topics, out = self.in_flight, self.reserved, self._topics, self._out
-        room, packet_id, order = self._limit - len(in_flight), self._next_id, self._order
+        free_slots, packet_id, order = self._limit - len(in_flight), self._next_id, self._order
         count = size_bytes = 0
         for topic, payload in messages:
             if size_bytes >= size_bytes_max:
                 break
-            known = topics.get(topic)
+            cached = topics.get(topic)
             length = len(topic) + len(payload)
-            if known is None or length > easy_bytes or count >= room:
+            if cached is None or length > easy_bytes or count >= free_slots:
                 self._next_id = packet_id
                 if not self.publish(topic, payload, qos=qos, retain=retain, token=token):
                     break
@@ -185,7 +191,7 @@ class Outgoing:
                 while packet_id in in_flight or packet_id in reserved:
                     packet_id = packet_id % PACKET_ID_MAX + 1
                 in_flight[packet_id] = (token, first, topic, b"", payload, next(order))
-                field, alias = known
+                field, alias = cached
                 middle = _ID_AND_LENGTH(packet_id, len(alias)) if self._is_v5 else _ID(packet_id)
                 remaining = len(field) + len(middle) + len(alias) + len(payload)
                 if remaining < 0x80:
@@ -202,7 +208,7 @@ class Outgoing:
         return count, size_bytes
 
     def open(self, server: Server, *, session_present: bool) -> None:
-        """The server accepted us: its limits hold, and what is in flight goes out again (MQTT 5.0 §4.4)."""
+        """Apply the server's limits to a new connection and resend publishes in flight (MQTT 5.0 §4.4)."""
         self._packet_bytes_max = min(server.maximum_packet_size or PACKET_BYTES_MAX, self._packet_bytes_cap)
         self._easy_bytes = min(self._packet_bytes_max - 5, VARINT_MAX) - FIXED_BYTES_MAX
         self._permitted = frozenset(
@@ -228,7 +234,7 @@ class Outgoing:
             self.send_waiting()
 
     def close(self) -> None:
-        """No more publishes on this link."""
+        """Stop accepting publishes and reset the connection's state."""
         self._permitted = _NOTHING_PERMITTED
         self._limit = 0
         self.waiting.clear()
@@ -239,19 +245,21 @@ class Outgoing:
         self._seen_once.clear()
 
     def send_waiting(self, count_max: int = IN_FLIGHT_MAX) -> int:
-        """Send again as many as the window holds, before new publishes. How many bytes that were."""
+        """Resend waiting publishes as far as the window allows. Return their size in bytes."""
         waiting, size = self.waiting, 0
-        room = min(count_max, self._limit - (len(self.in_flight) - len(waiting)))
-        while waiting and room > 0:
+        free_slots = min(count_max, self._limit - (len(self.in_flight) - len(waiting)))
+        while waiting and free_slots > 0:
             packet_id = waiting.popleft()
             entry = self.in_flight.get(packet_id)
             if entry is not None and packet_id not in self.released and self._send_again(packet_id):
-                room -= 1
+                free_slots -= 1
                 size += len(entry[2]) + len(entry[4]) + FIXED_BYTES_MAX
         return size
 
     def put_first(self, is_first: Callable[[object], bool]) -> None:
-        """See `ClientSession.put_first`. Both parts keep their order."""
+        """Move waiting publishes whose token satisfies `is_first` to the front,
+        otherwise keeping the order.
+        """
         waiting = [(packet_id, is_first(self.in_flight[packet_id][0])) for packet_id in self.waiting]
         self.waiting.clear()
         self.waiting.extend([packet_id for packet_id, is_so in waiting if is_so])
@@ -259,12 +267,12 @@ class Outgoing:
 
     @property
     def next_waiting(self) -> object:
-        """See `ClientSession.next_waiting`."""
+        """The token of the next publish to resend, or None."""
         entry = self.in_flight.get(self.waiting[0]) if self.waiting else None
         return None if entry is None else entry[0]
 
     def note_order(self, done: list[Entry]) -> None:
-        """These were acknowledged. MQTT 5.0 §4.6 has it in order: what is not may have to be repeated."""
+        """Record publishes acknowledged out of order (MQTT 5.0 §4.6), which may have to be repeated."""
         if not self.in_flight:
             if self._overtaking:
                 self._overtaking.clear()
@@ -280,11 +288,11 @@ class Outgoing:
                     self._overtaking[entry[2]] = entry
 
     def doubt(self, packet_ids: Collection[int]) -> None:
-        """The server read these QoS 1 publishes and says nothing: they wait to be sent anew, in order.
+        """Queue retransmission, in order, of QoS 1 publishes that the server read but did not acknowledge.
 
-        MQTT 5.0 §4.4 allows no packet twice on one link, so each gets another identifier. The old one counts
-        against the window until the link ends, or its acknowledgement comes after all. What went to the same
-        topics later follows, so that the newest is the last there.
+        MQTT 5.0 §4.4 forbids resending a packet on the same connection, so each gets a new identifier. The
+        old one counts against the window until the connection ends or a late acknowledgement arrives. Later
+        publishes to the same topics are resent too, so that the newest arrives last.
         """
         topics = {self.in_flight[packet_id][2] for packet_id in packet_ids if packet_id in self.in_flight}
         waiting = set(self.waiting)
@@ -300,7 +308,7 @@ class Outgoing:
         for packet_id, entry in doubtful:
             del self.in_flight[packet_id]
             if packet_id in waiting or self._refused_for_now.pop(packet_id, None) is not None:
-                self._wait_anew(entry, entry[0])  # not sent yet, or answered: its identifier is free
+                self._wait_anew(entry, entry[0])  # unsent or already answered, so its identifier is free
                 continue
             self.reserved.add(packet_id)
             self._replaced[packet_id] = self._wait_anew(entry, entry[0])
@@ -308,24 +316,24 @@ class Outgoing:
         self._repeat_newest({entry[2]: entry[5] for _, entry in doubtful})
 
     def refused_for_now(self) -> dict[int, int]:
-        """Publishes refused for a reason that may pass, with it: they stay in flight until `doubt`."""
+        """Return the reason codes of temporarily rejected publishes. They stay in flight until `doubt`."""
         return dict(self._refused_for_now)
 
     def has_taken_later(self, topic: bytes) -> bool:
-        """Whether something to a topic was acknowledged that was sent later than something in flight."""
+        """Return whether a publish to `topic` was acknowledged ahead of an older one still in flight."""
         return topic in self._overtaking
 
     def give_up(self, packet_id: int) -> object:
-        """The owner does without this publish: its token."""
+        """Abandon a publish and return its token."""
         self._refused_for_now.pop(packet_id, None)
         self._qos_2.discard(packet_id)
         self.released.pop(packet_id, None)
         return self.in_flight.pop(packet_id)[0]
 
     def withdraw(self, entries: Collection[Entry]) -> None:
-        """See `ClientSession.withdraw`."""
-        places = {entry[5] for entry in entries}
-        for packet_id in [key for key, entry in self.in_flight.items() if entry[5] in places]:
+        """Remove publishes so that they are not resent. See `ClientSession.withdraw`."""
+        sequence_numbers = {entry[5] for entry in entries}
+        for packet_id in [key for key, entry in self.in_flight.items() if entry[5] in sequence_numbers]:
             self.give_up(packet_id)
         waiting = [packet_id for packet_id in self.waiting if packet_id in self.in_flight]
         self.waiting.clear()
@@ -337,38 +345,40 @@ class Outgoing:
 
     @property
     def given_up(self) -> int:
-        """Publishes of this link that were sent anew, and not acknowledged since."""
+        """The number of publishes on this connection that were replaced and never acknowledged."""
         return len(self._replaced)
 
     @property
     def is_narrowed(self) -> bool:
-        """Whether it left less than half of the window."""
+        """Whether abandoned publishes have reduced the window to less than half."""
         return bool(self._replaced) and 2 * self._limit < min(self._receive_maximum, self._in_flight_max)
 
     def _place(self, packet_id: int) -> int:
         return self.in_flight[packet_id][5] if packet_id in self.in_flight else 0
 
     def _wait_anew(self, entry: Entry, token: object) -> tuple[int, int]:
-        packet_id, place = self.new_id(), next(self._order)
+        packet_id, sequence = self.new_id(), next(self._order)
         self.reserved.discard(packet_id)
-        self.in_flight[packet_id] = (token, *entry[1:5], place)
+        self.in_flight[packet_id] = (token, *entry[1:5], sequence)
         self.waiting.append(packet_id)
-        return packet_id, place
+        return packet_id, sequence
 
-    def _repeat_newest(self, places: dict[bytes, int]) -> None:
-        """What was acknowledged goes again behind what is older and comes only now. `places`: by topic."""
-        for topic in places.keys() & self._overtaking.keys():
+    def _repeat_newest(self, sequence_by_topic: dict[bytes, int]) -> None:
+        """Resend acknowledged publishes after older ones to the same topic, so that the
+        newest arrives last.
+        """
+        for topic in sequence_by_topic.keys() & self._overtaking.keys():
             entry = self._overtaking.pop(topic)
-            if entry[5] > places[topic]:
+            if entry[5] > sequence_by_topic[topic]:
                 self._wait_anew(entry, REPEATED)
 
     def _window(self) -> int:
-        """What the server and we allow; what was given up on this link may still count there."""
+        """Return the send window: the lower of both sides' limits, allowing for abandoned publishes."""
         allowed = min(self._receive_maximum, IN_FLIGHT_MAX - len(self.reserved - self._replaced.keys()))
         return max(0, min(self._in_flight_max, allowed - len(self._replaced)))
 
     def new_id(self) -> int:
-        """A packet identifier for a request; `reserved` until it is discarded there."""
+        """Allocate a packet identifier. It stays in `reserved` until the caller discards it."""
         packet_id = self._next_id
         while packet_id in self.in_flight or packet_id in self.reserved:
             packet_id = packet_id % PACKET_ID_MAX + 1
@@ -377,7 +387,7 @@ class Outgoing:
         return packet_id
 
     def puback(self, packet: Acknowledgement, done: list[Entry]) -> bool:
-        """PUBACK off the fast path (MQTT 5.0 §4.3.2). False: nothing waits for it."""
+        """Handle a PUBACK on the slow path (MQTT 5.0 §4.3.2). Return False if it is unexpected."""
         entry = self.in_flight.get(packet.packet_id)
         if entry is None:
             return self._late_puback(packet, done)
@@ -387,20 +397,20 @@ class Outgoing:
         return True
 
     def _late_puback(self, packet: Acknowledgement, done: list[Entry]) -> bool:
-        """Of a publish that was given up: it has arrived after all, and need not again."""
-        found = self._replaced.pop(packet.packet_id, None)
-        if found is None:
+        """Handle the late PUBACK of a replaced publish, which makes its retransmission unnecessary."""
+        replacement = self._replaced.pop(packet.packet_id, None)
+        if replacement is None:
             return False
         self.reserved.discard(packet.packet_id)
         self._limit = self._window()
         if packet.reason >= FAILURE:
             return True
         self.late += 1
-        while found[0] in self._replaced:
-            found = self._replaced[found[0]]
-        packet_id, place = found
+        while replacement[0] in self._replaced:
+            replacement = self._replaced[replacement[0]]
+        packet_id, sequence = replacement
         entry = self.in_flight.get(packet_id)
-        if entry is not None and entry[5] == place and entry[0] is not REPEATED:
+        if entry is not None and entry[5] == sequence and entry[0] is not REPEATED:
             done.append(entry)
             if packet_id in self.waiting:
                 del self.in_flight[packet_id]
@@ -409,7 +419,10 @@ class Outgoing:
         return True
 
     def pubrec(self, packet: Acknowledgement, done: list[Entry]) -> bool:
-        """PUBREC (MQTT 5.0 §4.3.3): answered with PUBREL, unless it refuses. False: nothing waits for it."""
+        """Handle PUBREC, sending PUBREL unless it is a failure (MQTT 5.0 §4.3.3).
+
+        Return False if unexpected.
+        """
         entry = self.in_flight.get(packet.packet_id)
         if entry is not None and entry[1] < _QOS_2:
             raise _mismatch(packet, expected="PUBACK, it was sent with QoS 1")
@@ -424,14 +437,15 @@ class Outgoing:
         return entry is not None
 
     def pubcomp(self, packet: Acknowledgement, done: list[Entry]) -> bool:
-        """PUBCOMP (MQTT 5.0 §4.3.3). False: nothing waits for it."""
+        """Handle PUBCOMP (MQTT 5.0 §4.3.3). Return False if it is unexpected."""
         if packet.packet_id not in self.in_flight:
             return False
         if packet.packet_id not in self.released:
             raise _mismatch(packet, expected="PUBREC or PUBACK first")
         was_sent_again = self.released.pop(packet.packet_id)
         if was_sent_again and packet.reason == ReasonCode.PACKET_IDENTIFIER_NOT_FOUND:
-            # No error while recovering (MQTT 5.0 §3.7.2.1): the first PUBCOMP was lost with its link.
+            # Not an error during recovery (MQTT 5.0 §3.7.2.1): the first PUBCOMP was lost with its
+            # connection.
             self._qos_2.discard(packet.packet_id)
             done.append(self.in_flight.pop(packet.packet_id))
         else:
@@ -450,13 +464,15 @@ class Outgoing:
             return
         if entry[0] is REPEATED:
             return
-        why = packet.properties.reason_string or ""
-        self._refuse(entry, Rejected(token=entry[0], reason=packet.reason, reason_string=why))
+        reason_string = packet.properties.reason_string or ""
+        self._refuse(entry, Rejected(token=entry[0], reason=packet.reason, reason_string=reason_string))
 
     def _publish_carefully(
         self, topic: bytes, payload: bytes, *, first: int, token: object, properties: bytes
     ) -> bool:
-        """What the fast path could not decide: misuse, refusals, sizes near the limit, new properties."""
+        """Publish on the slow path: invalid arguments, rejections, sizes near the limit
+        and new properties.
+        """
         if not self._permitted:
             return False
         if not 0x30 <= first < 0x36:
@@ -487,8 +503,8 @@ class Outgoing:
         return True
 
     def _check(self, topic: bytes, properties: bytes) -> None:
-        if fault := topics.name_fault(topic):
-            raise LocalProtocolError(f"PUBLISH, topic {topic[:80]!r}: found {fault}")
+        if problem := topics.name_fault(topic):
+            raise LocalProtocolError(f"PUBLISH, topic {topic[:80]!r}: found {problem}")
         if not properties or properties in self._checked_properties:
             return
         if not self._is_v5:
@@ -507,13 +523,13 @@ class Outgoing:
         self._checked_properties.add(properties)
 
     def _learn(self, topic: bytes) -> tuple[bytes, bytes]:
-        """Topic field and alias property of a topic the fast path does not know.
+        """Return the topic field and alias property of an uncached topic.
 
-        The second publish to a topic gets an alias while the server has some left; what is published once
-        (a birth, a status) takes none from the hot ones.
+        A topic gets an alias on its second publish, if any are left, so that one-off topics (a birth, a
+        status) do not use up aliases.
         """
-        if fault := topics.name_fault(topic):
-            raise LocalProtocolError(f"PUBLISH, topic {topic[:80]!r}: found {fault}")
+        if problem := topics.name_fault(topic):
+            raise LocalProtocolError(f"PUBLISH, topic {topic[:80]!r}: found {problem}")
         field = len(topic).to_bytes(2, "big") + topic
         if self._aliases_left and topic not in self._seen_once:
             if len(self._seen_once) >= TOPICS_REMEMBERED_MAX:
@@ -521,7 +537,7 @@ class Outgoing:
             self._seen_once.add(topic)
             return field, b""
         if len(self._topics) >= TOPICS_REMEMBERED_MAX:
-            self._topics = {name: known for name, known in self._topics.items() if known[1]}
+            self._topics = {name: cached for name, cached in self._topics.items() if cached[1]}
         if not self._aliases_left:
             self._topics[topic] = field, b""
             return field, b""
@@ -532,7 +548,7 @@ class Outgoing:
         return field, alias
 
     def _send_again(self, packet_id: int) -> bool:
-        """Whether it went out; what this server does not take is refused instead."""
+        """Resend a publish and return True, or reject it if it exceeds this server's limits."""
         entry = self.in_flight[packet_id]
         if self._is_sendable(entry):
             self._out += self._encoded(entry, packet_id=packet_id, dup=self._resend_dup)
@@ -540,21 +556,22 @@ class Outgoing:
         del self.in_flight[packet_id]
         self._qos_2.discard(packet_id)
         if entry[1] >= _QOS_2 and self._resend_dup:
-            # The server may hold this identifier as received: a new publish under it would be swallowed.
+            # The server may have this identifier marked as received, and would discard a new publish that
+            # uses it.
             self.reserved.add(packet_id)
             self._limit = min(self._limit, IN_FLIGHT_MAX - len(self.reserved))
         return False
 
     def _is_sendable(self, entry: Entry) -> bool:
-        """Whether the server takes it; if not, says so in an event."""
+        """Return whether the server's limits allow a publish. If not, queue a rejection event."""
         token, first, topic, properties, payload, _ = entry
         if first not in self._permitted and token is REPEATED:
             return False
         if first not in self._permitted:
             is_retain = first & 1 and first & ~1 in self._permitted
             reason = ReasonCode.RETAIN_NOT_SUPPORTED if is_retain else ReasonCode.QOS_NOT_SUPPORTED
-            why = "not sent: the server announced that it does not take this"
-            self._refuse(entry, Rejected(token=token, reason=reason, reason_string=why))
+            reason_string = "not sent: the server announced that it does not take this"
+            self._refuse(entry, Rejected(token=token, reason=reason, reason_string=reason_string))
             return False
         remaining = 2 + len(topic) + (2 if first & 6 else 0) + len(payload)
         if self._is_v5:

@@ -12,7 +12,10 @@ from gateway.uplink.mqtt.wire.terms import PacketType, Version
 
 
 class Will(msgspec.Struct, frozen=True, kw_only=True):
-    """What the server publishes when we vanish (§3.1.2.5). Will Delay Interval is one of its properties."""
+    """The message that the server publishes if the connection is lost (§3.1.2.5).
+
+    Will Delay Interval is one of its properties.
+    """
 
     topic: str
     payload: bytes
@@ -40,7 +43,7 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Connect(msgspec.Struct, frozen=True, kw_only=True):
-    """§3.1. `keep_alive` in seconds, 0 turns it off."""
+    """A CONNECT packet (§3.1). `keep_alive` is in seconds; 0 disables it."""
 
     client_id: str
     version: Version
@@ -53,7 +56,7 @@ class Connect(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Connack(msgspec.Struct, frozen=True, kw_only=True):
-    """§3.2. `reason` is the byte on the wire: a Reason Code in 5.0, a Connect Return code in 3.1.1."""
+    """A CONNACK packet (§3.2). `reason` is a Reason Code in 5.0 and a Connect Return code in 3.1.1."""
 
     session_present: bool
     reason: int
@@ -61,7 +64,7 @@ class Connack(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Publish(msgspec.Struct, frozen=True, kw_only=True):
-    """§3.3. `packet_id` is 0 for QoS 0."""
+    """A PUBLISH packet (§3.3). `packet_id` is 0 for QoS 0."""
 
     topic: str
     payload: bytes
@@ -82,7 +85,7 @@ class Acknowledgement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Subscribe(msgspec.Struct, frozen=True, kw_only=True):
-    """§3.8."""
+    """A SUBSCRIBE packet (§3.8)."""
 
     packet_id: int
     subscriptions: tuple[Subscription, ...]
@@ -90,7 +93,7 @@ class Subscribe(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Unsubscribe(msgspec.Struct, frozen=True, kw_only=True):
-    """§3.10."""
+    """An UNSUBSCRIBE packet (§3.10)."""
 
     packet_id: int
     filters: tuple[str, ...]
@@ -98,7 +101,7 @@ class Unsubscribe(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Suback(msgspec.Struct, frozen=True, kw_only=True):
-    """§3.9: one reason for each subscription, in order."""
+    """A SUBACK packet (§3.9), with one reason code per subscription, in order."""
 
     packet_id: int
     reasons: tuple[int, ...]
@@ -106,7 +109,7 @@ class Suback(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Unsuback(msgspec.Struct, frozen=True, kw_only=True):
-    """§3.11: one reason for each filter, in order; none in 3.1.1."""
+    """An UNSUBACK packet (§3.11), with one reason code per filter, in order (none in 3.1.1)."""
 
     packet_id: int
     reasons: tuple[int, ...] = ()
@@ -114,22 +117,22 @@ class Unsuback(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Pingreq(msgspec.Struct, frozen=True):
-    """§3.12."""
+    """A PINGREQ packet (§3.12)."""
 
 
 class Pingresp(msgspec.Struct, frozen=True):
-    """§3.13."""
+    """A PINGRESP packet (§3.13)."""
 
 
 class Disconnect(msgspec.Struct, frozen=True, kw_only=True):
-    """§3.14."""
+    """A DISCONNECT packet (§3.14)."""
 
     reason: int = 0
     properties: Properties = NONE
 
 
 class Auth(msgspec.Struct, frozen=True, kw_only=True):
-    """§3.15, only in 5.0."""
+    """An AUTH packet (§3.15, MQTT 5.0 only)."""
 
     reason: int = 0
     properties: Properties = NONE

@@ -51,7 +51,7 @@ _LISTS: Final = ("subscription_identifiers", "user_properties")
 
 
 class Carrier(enum.Enum):
-    """What properties belong to: a packet type, or the Will inside CONNECT (MQTT 5.0 §3.1.3.2)."""
+    """The owner of a set of properties: a packet type, or the Will inside CONNECT (MQTT 5.0 §3.1.3.2)."""
 
     CONNECT = PacketType.CONNECT
     CONNACK = PacketType.CONNACK
@@ -80,7 +80,7 @@ class _Type(enum.Enum):
 
 
 class _Row(msgspec.Struct, frozen=True):
-    """One line of table 2-4. `low` and `high` bound integers; `repeats` names the carriers where it may."""
+    """A row of table 2-4. `low` and `high` bound integers; `repeats` lists carriers that allow repetition."""
 
     name: str
     type: _Type
@@ -139,7 +139,7 @@ TABLE: Final[dict[int, _Row]] = {
 
 
 def encode(properties: Properties, carrier: Carrier) -> bytes:
-    """Properties without Property Length. Raises LocalProtocolError for one that may not be here."""
+    """Encode properties without Property Length. Raises LocalProtocolError if one is not allowed."""
     if properties == NONE:
         return b""
     encoded = []
@@ -147,26 +147,26 @@ def encode(properties: Properties, carrier: Carrier) -> bytes:
         value = getattr(properties, row.name)
         if value is None or value == ():
             continue
-        what = f"{carrier.name}, {row.name}"
+        context = f"{carrier.name}, {row.name}"
         if carrier not in row.carriers:
-            raise LocalProtocolError(f"{what} (MQTT 5.0 section 2.2.2.2): not a property of this packet")
+            raise LocalProtocolError(f"{context} (MQTT 5.0 section 2.2.2.2): not a property of this packet")
         values = value if isinstance(value, tuple) else (value,)
         if len(values) > 1 and carrier not in row.repeats:
-            raise LocalProtocolError(f"{what} (MQTT 5.0 section 2.2.2): found {len(values)}, expected one")
-        for one in values:
+            raise LocalProtocolError(f"{context} (MQTT 5.0 section 2.2.2): found {len(values)}, expected one")
+        for item in values:
             encoded.append(fields.varint(identifier))
-            encoded.append(_encode_value(one, row, what))
+            encoded.append(_encode_value(item, row, context))
     return b"".join(encoded)
 
 
 def encode_with_length(properties: Properties, carrier: Carrier) -> bytes:
-    """Property Length and properties."""
+    """Encode properties, prefixed with their Property Length."""
     encoded = encode(properties, carrier)
     return fields.varint(len(encoded)) + encoded
 
 
 def decode(reader: Reader, carrier: Carrier) -> Properties:
-    """Property Length and properties (MQTT 5.0 §2.2.2)."""
+    """Read a Property Length and the properties that follow it (MQTT 5.0 §2.2.2)."""
     length = reader.varint("property length")
     if not length:
         return NONE
@@ -174,9 +174,9 @@ def decode(reader: Reader, carrier: Carrier) -> Properties:
 
 
 def decode_block(block: bytes, carrier: Carrier) -> Properties:
-    """Properties without their Property Length. Raises `Violation`."""
+    """Decode properties that have no Property Length prefix. Raises `Violation`."""
     inner = Reader(block, where=f"{carrier.name} properties")
-    found: dict[str, Any] = {}
+    decoded: dict[str, Any] = {}
     while inner.remaining():
         identifier = inner.varint("property identifier")
         row = TABLE.get(identifier)
@@ -188,18 +188,18 @@ def decode_block(block: bytes, carrier: Carrier) -> Properties:
             )
         value = _decode_value(inner, row)
         if row.name in _LISTS:
-            several = found.setdefault(row.name, [])
+            several = decoded.setdefault(row.name, [])
             several.append(value)
             if len(several) > 1 and carrier not in row.repeats:
                 raise _twice(inner, row)
-        elif row.name in found:
+        elif row.name in decoded:
             raise _twice(inner, row)
         else:
-            found[row.name] = value
+            decoded[row.name] = value
     for name in _LISTS:
-        if name in found:
-            found[name] = tuple(found[name])
-    return Properties(**found)
+        if name in decoded:
+            decoded[name] = tuple(decoded[name])
+    return Properties(**decoded)
 
 
 def publish_properties(
@@ -211,7 +211,7 @@ def publish_properties(
     correlation_data: bytes | None = None,
     user_properties: Iterable[tuple[str, str]] = (),
 ) -> bytes:
-    """Properties for `ClientSession.publish` (MQTT 5.0 §3.3.2.3); make them once and keep them."""
+    """Encode properties for `ClientSession.publish` (MQTT 5.0 §3.3.2.3). Callers should reuse the result."""
     return encode(
         Properties(
             payload_format_indicator=None if payload_is_utf8 is None else int(payload_is_utf8),
@@ -231,19 +231,19 @@ def _twice(reader: Reader, row: _Row) -> Exception:
     )
 
 
-def _encode_value(value: Any, row: _Row, what: str) -> bytes:
+def _encode_value(value: Any, row: _Row, context: str) -> bytes:
     if row.type is _Type.TEXT:
-        return fields.text(value, what=what)
+        return fields.text(value, what=context)
     if row.type is _Type.BINARY:
-        return fields.binary(value, what=what)
+        return fields.binary(value, what=context)
     if row.type is _Type.PAIR:
         name, content = value
-        return fields.text(name, what=f"{what}, name") + fields.text(content, what=f"{what}, value")
+        return fields.text(name, what=f"{context}, name") + fields.text(content, what=f"{context}, value")
     if value < row.low or (row.high is not None and value > row.high):
-        raise LocalProtocolError(f"{what}: found {value}, expected {_range(row)}")
+        raise LocalProtocolError(f"{context}: found {value}, expected {_range(row)}")
     if row.type is _Type.VARINT:
         return fields.varint(value)
-    return fields.uint(value, row.type.value, what=what)
+    return fields.uint(value, row.type.value, what=context)
 
 
 def _decode_value(reader: Reader, row: _Row) -> object:

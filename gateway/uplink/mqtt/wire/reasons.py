@@ -9,7 +9,7 @@ FAILURE: Final = 0x80  # a code of 0x80 or greater is a failure (MQTT 5.0 §2.4)
 
 
 class ReasonCode(enum.IntEnum):
-    """What a control packet says of the result. 0 is Success, Normal disconnection or Granted QoS 0."""
+    """The result code in a control packet. 0 is Success, Normal disconnection or Granted QoS 0."""
 
     SUCCESS = 0x00
     GRANTED_QOS_1 = 0x01
@@ -58,7 +58,7 @@ class ReasonCode(enum.IntEnum):
 
 UNCLEAR: Final = frozenset({ReasonCode.UNSPECIFIED_ERROR, ReasonCode.IMPLEMENTATION_SPECIFIC_ERROR})
 PASSING: Final = UNCLEAR | {ReasonCode.QUOTA_EXCEEDED, ReasonCode.PACKET_IDENTIFIER_IN_USE}
-"""Of a PUBACK: the same publish may be taken later (MQTT 5.0 §3.4.2.1). `UNCLEAR`: or never."""
+"""PUBACK reason codes after which a retry may succeed (MQTT 5.0 §3.4.2.1). `UNCLEAR` may be permanent."""
 
 CONNECT_RETURN_CODES: Final[dict[int, ReasonCode]] = {
     0: ReasonCode.SUCCESS,
@@ -72,7 +72,7 @@ CONNECT_RETURN_CODES: Final[dict[int, ReasonCode]] = {
 
 
 def describe(code: int) -> str:
-    """`not authorized (0x87)`: the text users see. Any byte is allowed."""
+    """Format any reason code byte for users, such as `not authorized (0x87)`."""
     try:
         name = ReasonCode(code).name.replace("_", " ").lower()
     except ValueError:

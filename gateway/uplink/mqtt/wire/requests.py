@@ -1,4 +1,4 @@
-"""SUBSCRIBE and UNSUBSCRIBE and their answers (MQTT 5.0 §3.8 to §3.11)."""
+"""SUBSCRIBE and UNSUBSCRIBE requests and their responses (MQTT 5.0 §3.8 to §3.11)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from gateway.uplink.mqtt.wire.terms import Version
 
 
 class _Request(msgspec.Struct):
-    """Without its answer yet. `results` has None where the server decides."""
+    """A pending request. `results` has None for each filter whose result comes from the server."""
 
     answer: str  # SUBACK or UNSUBACK
     results: list[int | None]
@@ -29,22 +29,28 @@ class _Request(msgspec.Struct):
 
 
 class Requests:
-    """The requests of one link, oldest first, at most `REQUESTS_MAX`."""
+    """The pending requests of one connection, oldest first, at most `REQUESTS_MAX`."""
 
     __slots__ = ("_open", "_out", "_outgoing", "_version")
 
     def __init__(self, *, version: Version, outgoing: Outgoing, out: list[bytes]) -> None:
         self._version: Final = version
-        self._outgoing: Final = outgoing  # has the packet identifiers
+        self._outgoing: Final = outgoing  # allocates the packet identifiers
         self._out: Final = out
         self._open: Final[dict[int, _Request]] = {}
 
     def subscribe(
         self, subscriptions: Sequence[Subscription], properties: Properties, *, server: Server, now_ns: int
     ) -> int | Subscribed:
-        """Queue it: its number, or the results where this server supports none of the filters."""
+        """Queue SUBSCRIBE and return its identifier, or the results if the server supports none of the
+        filters.
+        """
         results = [_refusal(subscription.filter, server) for subscription in subscriptions]
-        sent = tuple(one for one, result in zip(subscriptions, results, strict=True) if result is None)
+        sent = tuple(
+            subscription
+            for subscription, result in zip(subscriptions, results, strict=True)
+            if result is None
+        )
         request = self._new_id()
         try:
             packet = Subscribe(
@@ -64,7 +70,7 @@ class Requests:
         return request
 
     def unsubscribe(self, filters: Sequence[str], *, server: Server, now_ns: int) -> int:
-        """Queue it: its number."""
+        """Queue UNSUBSCRIBE and return its packet identifier."""
         request = self._new_id()
         try:
             encoded = self._encoded(Unsubscribe(packet_id=request, filters=tuple(filters)), server)
@@ -76,40 +82,40 @@ class Requests:
         return request
 
     def answered(self, packet: Suback | Unsuback) -> Subscribed | Unsubscribed:
-        """The server's answer. Raises `Violation` where it fits no request."""
-        answer = "SUBACK" if isinstance(packet, Suback) else "UNSUBACK"
-        asked = self._open.get(packet.packet_id)
-        if asked is None or asked.answer != answer:
+        """Handle SUBACK or UNSUBACK and return the event. Raises `Violation` if it matches no request."""
+        packet_name = "SUBACK" if isinstance(packet, Suback) else "UNSUBACK"
+        request = self._open.get(packet.packet_id)
+        if request is None or request.answer != packet_name:
             raise protocol_error(
-                f"{answer} (MQTT 5.0 section 2.2.1)",
+                f"{packet_name} (MQTT 5.0 section 2.2.1)",
                 found=f"packet identifier {packet.packet_id}",
                 expected="that of a request without its answer",
             )
-        reasons, count = packet.reasons, asked.results.count(None)
-        if answer == "UNSUBACK" and self._version is Version.V311:
+        reasons, count = packet.reasons, request.results.count(None)
+        if packet_name == "UNSUBACK" and self._version is Version.V311:
             reasons = (0,) * count
         if len(reasons) != count:
             raise protocol_error(
-                f"{answer} (MQTT 5.0 sections 3.9.3 and 3.11.3)",
+                f"{packet_name} (MQTT 5.0 sections 3.9.3 and 3.11.3)",
                 found=f"{len(reasons)} reason codes",
                 expected=f"{count}, one for each filter",
             )
         del self._open[packet.packet_id]
         self._outgoing.reserved.discard(packet.packet_id)
-        given = iter(reasons)
-        results = tuple(next(given) if result is None else result for result in asked.results)
-        why = packet.properties.reason_string or ""
+        server_reasons = iter(reasons)
+        results = tuple(next(server_reasons) if result is None else result for result in request.results)
+        reason_string = packet.properties.reason_string or ""
         event = Subscribed if isinstance(packet, Suback) else Unsubscribed
-        return event(request=packet.packet_id, results=results, reason_string=why)
+        return event(request=packet.packet_id, results=results, reason_string=reason_string)
 
     def oldest(self) -> tuple[int, str] | None:
-        """When the oldest one was asked, and the answer it waits for."""
+        """Return the send time and expected response type of the oldest pending request, or None."""
         for request in self._open.values():
             return request.asked_ns, request.answer
         return None
 
     def close(self) -> None:
-        """The link is gone, and every request with it."""
+        """Discard all pending requests because the connection has ended."""
         self._outgoing.reserved.difference_update(self._open)
         self._open.clear()
 
@@ -132,7 +138,7 @@ class Requests:
 
 
 def _refusal(topic_filter: str, server: Server) -> int | None:
-    """Why it is not sent to this server (MQTT 5.0 §3.2.2.3.11, §3.2.2.3.13)."""
+    """Return a reason code if the server does not support a filter (MQTT 5.0 §3.2.2.3.11, §3.2.2.3.13)."""
     if topics.is_shared(topic_filter) and not server.shared_subscription_available:
         return ReasonCode.SHARED_SUBSCRIPTIONS_NOT_SUPPORTED
     if topics.has_wildcard(topic_filter) and not server.wildcard_subscription_available:

@@ -49,39 +49,39 @@ from gateway.uplink.mqtt.wire.terms import PacketType, Version
 
 ROUND_TRIPS_MAX: Final = 8
 _PUBACK: Final = 0x40
-_QOS_BITS: Final = 0x06  # of the first byte of a publish
+_QOS_BITS: Final = 0x06  # QoS mask for the first byte of a PUBLISH
 _QOS_2: Final = 0x34
 
 
 class State(enum.Enum):
-    """Where the link stands."""
+    """The state of the session's connection."""
 
-    DOWN = "down"  # no link: `connect` comes next
+    DOWN = "down"  # not connected: call `connect` next
     CONNECTING = "connecting"  # CONNECT queued, no CONNACK yet
     CONNECTED = "connected"
-    OVER = "over"  # this link is of no more use: drop it, then `lost`
+    OVER = "over"  # the connection is unusable: close it, then call `lost`
 
 
 class ClientSession:
-    """One MQTT session over many links, one after the other.
+    """An MQTT client session that spans successive connections.
 
-    The owner opens a link and calls `connect`, moves bytes (`receive`, `to_send`, `sent`, `on_deadline`), and
-    calls `lost` when the link is gone for whatever reason. Unacknowledged publishes survive that and go out
-    again after the next `Connected`, with the same token: with DUP where the server kept the session, as new
-    ones where it did not. The first link is always clean (MQTT 5.0 §3.2.2.1.1): a session at the server
-    that is unknown here could swallow a QoS 2 publish under an identifier it remembers.
+    The caller opens a connection, calls `connect`, transfers bytes (`receive`, `to_send`, `sent`,
+    `on_deadline`), and calls `lost` when the connection ends for any reason. Unacknowledged publishes are
+    resent with the same token after the next `Connected`: with DUP if the server kept the session, otherwise
+    as new publishes. The first connection always starts clean (MQTT 5.0 §3.2.2.1.1), because an old session
+    on the server could discard a QoS 2 publish that reuses an identifier.
 
-    `publish(topic, payload, *, qos, retain, token, properties=b"") -> bool` takes one message, or nothing:
-    False while not connected, while what a lost link left is being sent again, or when the window is used up
-    (Receive Maximum of the server, `Settings.in_flight_max`, in 3.1.1 `qos_2_in_flight_max`). `properties`
-    come from `publish_properties`. The token comes back once, in `Acknowledged`, `Rejected`, `TooLarge` or
-    (QoS 0) `Unsent`; the two refusals that need no server are handed out by the next call that returns
-    events, which `deadline_ns` makes due at once. Raises LocalProtocolError for an ill-formed topic, QoS or
-    property. `publish_block` takes several with QoS and token in common, and is quicker. Both are attributes
-    bound to those of `Outgoing`, because one call less matters here.
+    `publish(topic, payload, *, qos, retain, token, properties=b"") -> bool` queues one message. It returns
+    False while disconnected, while publishes from a lost connection are being resent, or when the window is
+    full (the server's Receive Maximum, `Settings.in_flight_max`, and in 3.1.1 `qos_2_in_flight_max`).
+    `properties` come from `publish_properties`. The token is returned exactly once, in `Acknowledged`,
+    `Rejected`, `TooLarge` or (QoS 0) `Unsent`. The two kinds of local rejection are returned by the next call
+    that returns events, which `deadline_ns` makes due at once. An ill-formed topic, QoS or property raises
+    LocalProtocolError. `publish_block` is a faster way to queue several messages with the same QoS and token.
+    Both are bound methods of `Outgoing`, to save a call on the hot path.
 
-    A server may send at any time whatever fits our limits: `receive` raises `Violation`
-    (a RemoteProtocolError) for everything else. What was understood before it comes with `lost`.
+    The server may send anything within the client's limits at any time. For anything else, `receive` raises
+    `Violation` (a RemoteProtocolError), and `lost` returns the events parsed before it.
     """
 
     __slots__ = (
@@ -113,7 +113,7 @@ class ClientSession:
         self._settings: Final = settings
         self._version: Final = settings.version
         self._timeout_ns: Final = int(settings.response_timeout_s * NS_PER_S)
-        # bounded by in_flight_max and by what our limits let the server ask
+        # bounded by in_flight_max and by the responses that our limits let the server request
         self._out: Final[list[bytes]] = []
         self._events: Final[list[Event]] = []
         self._outgoing: Final = Outgoing(settings, out=self._out, events=self._events)
@@ -123,10 +123,10 @@ class ClientSession:
         )
         self._requests: Final = Requests(version=settings.version, outgoing=self._outgoing, out=self._out)
         self._buffer = bytearray()  # the start of a packet, at most `maximum_packet_size`
-        self._need = 0  # bytes the buffer must hold before it is looked at again
-        self._skip = 0  # bytes still to come of a payload that is not kept
-        self._draining: list[object] = []  # tokens of QoS 0 publishes given out, not drained
-        self._unsent: list[object] = []  # tokens of QoS 0 publishes that went with their link
+        self._need = 0  # bytes the buffer must hold before parsing resumes
+        self._skip = 0  # remaining bytes of a payload that is being discarded
+        self._draining: list[object] = []  # tokens of QoS 0 publishes written but not yet drained
+        self._unsent: list[object] = []  # tokens of QoS 0 publishes lost with their connection
         self._state = State.DOWN
         self._client_id = settings.client_id
         self._connect_ns = 0
@@ -136,41 +136,41 @@ class ClientSession:
         self.publish: Final = self._outgoing.publish
         self.publish_block: Final = self._outgoing.publish_block
 
-    # What can be asked at any time
+    # State queries
 
     @property
     def state(self) -> State:
-        """Where the link stands."""
+        """The state of the current connection."""
         return self._state
 
     @property
     def quota(self) -> int:
-        """How many more QoS 1 and 2 publishes are taken now."""
+        """The number of further QoS 1 and 2 publishes that can be accepted now."""
         return self._outgoing.quota
 
     @property
     def in_flight(self) -> int:
-        """QoS 1 and 2 publishes taken and not acknowledged yet."""
+        """The number of unacknowledged QoS 1 and 2 publishes."""
         return len(self._outgoing.in_flight)
 
     @property
     def waiting(self) -> int:
-        """Publishes of an earlier link, or in doubt on this one, that wait to be sent again."""
+        """The number of publishes waiting for retransmission, after a reconnect or `doubt`."""
         return len(self._outgoing.waiting)
 
     @property
     def given_up(self) -> int:
-        """Publishes of this link that were sent anew and never acknowledged: they cost window."""
+        """The number of replaced, unacknowledged publishes that still occupy this connection's window."""
         return self._outgoing.given_up
 
     @property
     def is_narrowed(self) -> bool:
-        """Whether what was given up took half of the server's window."""
+        """Whether abandoned publishes have reduced the window to less than half."""
         return self._outgoing.is_narrowed
 
     @property
     def late(self) -> int:
-        """Acknowledgements, since the start, of what had been given up."""
+        """The total number of late acknowledgements of abandoned publishes."""
         return self._outgoing.late
 
     @property
@@ -180,20 +180,20 @@ class ClientSession:
 
     @property
     def server(self) -> Server:
-        """What the server granted last."""
+        """The server's limits and capabilities from the last CONNACK."""
         return self._server
 
     @property
     def strays(self) -> int:
-        """Acknowledgements for identifiers not in use, since the start: above 0, the server has a fault."""
+        """The total number of acknowledgements for unused identifiers. Any indicates a server bug."""
         return self._strays
 
-    # Our verbs
+    # MQTT operations
 
     def connect(self, now_ns: int, *, will: Will | None = None, password: bytes | None = None) -> None:
-        """A new link is up: queue CONNECT. Raises LocalProtocolError unless the last one was `lost`.
+        """Queue CONNECT on a new connection. Raises LocalProtocolError unless `lost` ended the previous one.
 
-        `will`, `password`: of this link, instead of those in the settings.
+        `will` and `password` override the settings for this connection.
         """
         if self._state is not State.DOWN:
             raise LocalProtocolError(
@@ -210,10 +210,11 @@ class ClientSession:
         self._state = State.CONNECTING
 
     def acknowledge(self, message: Message, reason: ReasonCode = ReasonCode.SUCCESS) -> bool:
-        """The message is safe (or refused, 5.0): PUBACK or PUBREC, in the order of arrival (MQTT 5.0 §4.6).
+        """Accept or (in 5.0) reject a message with PUBACK or PUBREC, in the order of arrival (MQTT 5.0 §4.6).
 
-        False when it is too late: its link is gone and a QoS 1 message will come again, or the session ended.
-        For QoS 2 it may come while no link is up. For QoS 0 nothing happens.
+        Return False if it is too late: the connection has ended and a QoS 1 message will be redelivered, or
+        the session has ended. A QoS 2 message may be acknowledged while disconnected. For QoS 0 this does
+        nothing.
         """
         return self._incoming.acknowledge(message, reason)
 
@@ -225,10 +226,11 @@ class ClientSession:
         subscription_identifier: int | None = None,
         user_properties: tuple[tuple[str, str], ...] = (),
     ) -> int:
-        """Queue SUBSCRIBE; `Subscribed.request` is the number returned. A request dies with its link.
+        """Queue SUBSCRIBE and return the number that `Subscribed.request` will carry.
 
-        Filters this server announced not to support are not sent: they fail in `Subscribed` with its reason.
-        To a server without Subscription Identifiers none is sent (MQTT 5.0 §3.2.2.3.12).
+        The request is dropped if the connection ends. Filters that the server does not support are not sent,
+        and fail in `Subscribed` with the matching reason. The Subscription Identifier is omitted if the
+        server does not support it (MQTT 5.0 §3.2.2.3.12).
         """
         self._check_connected("subscribe")
         identifiers = () if subscription_identifier is None else (subscription_identifier,)
@@ -242,14 +244,18 @@ class ClientSession:
         return request.request
 
     def unsubscribe(self, filters: Sequence[str], now_ns: int) -> int:
-        """Queue UNSUBSCRIBE; `Unsubscribed.request` is the number returned. A request dies with its link."""
+        """Queue UNSUBSCRIBE and return the number that `Unsubscribed.request` will carry.
+
+        The request is dropped if the connection ends.
+        """
         self._check_connected("unsubscribe")
         return self._requests.unsubscribe(filters, server=self._server, now_ns=now_ns)
 
     def round_trip(self, token: object, now_ns: int) -> bool:
-        """Queue PINGREQ; `RoundTrip` comes when the server has read all that was queued before it.
+        """Queue PINGREQ. A `RoundTrip` event follows once the server has read everything queued before it.
 
-        False, and nothing happens, while `ROUND_TRIPS_MAX` are under way. It dies with its link.
+        Return False and do nothing if `ROUND_TRIPS_MAX` are outstanding. The request is dropped if the
+        connection ends.
         """
         self._check_connected("round_trip")
         if self._alive.round_trips >= ROUND_TRIPS_MAX:
@@ -259,37 +265,40 @@ class ClientSession:
         return True
 
     def unacknowledged(self) -> dict[int, Entry]:
-        """What was sent on this link with QoS 1 or 2 and is not acknowledged, by packet identifier."""
+        """Return the unacknowledged QoS 1 and 2 publishes sent on this connection, by packet identifier."""
         waiting = set(self._outgoing.waiting)
         return {key: entry for key, entry in self._outgoing.in_flight.items() if key not in waiting}
 
     def send_waiting(self, count_max: int) -> int:
-        """Send so many again of what waits for that, with `Settings.is_paced`. How many bytes that were."""
+        """Resend up to `count_max` waiting publishes (for `Settings.is_paced`).
+
+        Return their size in bytes.
+        """
         return self._outgoing.send_waiting(count_max) if self._state is State.CONNECTED else 0
 
     def put_first(self, is_first: Callable[[object], bool]) -> None:
-        """Of what waits to be sent again, those whose token is one of these go before the others."""
+        """Move publishes whose token satisfies `is_first` to the front of the retransmission queue."""
         self._outgoing.put_first(is_first)
 
     @property
     def next_waiting(self) -> object:
-        """The token of what is sent again next; None where nothing waits."""
+        """The token of the next publish to resend, or None."""
         return self._outgoing.next_waiting
 
     def doubt(self, packet_ids: Collection[int]) -> None:
-        """The server does not acknowledge these: see `Outgoing.doubt`."""
+        """Queue retransmission of publishes that the server does not acknowledge. See `Outgoing.doubt`."""
         self._outgoing.doubt(packet_ids)
 
     def refused_for_now(self) -> dict[int, int]:
-        """Publishes refused for a reason that may pass, with it, until `doubt` sends them again."""
+        """Return the reason codes of temporarily rejected publishes that `doubt` has not yet requeued."""
         return self._outgoing.refused_for_now()
 
     def has_taken_later(self, topic: bytes) -> bool:
-        """Whether the server takes what goes to a topic, though it owes an acknowledgement there."""
+        """Return whether a publish to `topic` was acknowledged ahead of an older one still in flight."""
         return self._outgoing.has_taken_later(topic)
 
     def give_up(self, packet_id: int) -> object:
-        """Do without a publish that is in flight: its token."""
+        """Abandon a publish in flight and return its token."""
         return self._outgoing.give_up(packet_id)
 
     def publishes(self) -> list[Entry]:
@@ -297,7 +306,7 @@ class ClientSession:
         return list(self._outgoing.in_flight.values())
 
     def withdraw(self, entries: Collection[Entry]) -> None:
-        """Remove publishes from the session when their link has ended, so that they are not sent again."""
+        """Remove publishes after their connection has ended, so that they are not resent."""
         self._outgoing.withdraw(entries)
 
     def record_refusals(self) -> deque[Entry]:
@@ -308,10 +317,10 @@ class ClientSession:
     def disconnect(
         self, reason: ReasonCode = ReasonCode.SUCCESS, *, session_expiry_s: int | None = None
     ) -> None:
-        """Queue DISCONNECT as the last packet of this link; send what is queued, then close it.
+        """Queue DISCONNECT as the last packet. The caller then flushes and closes the connection.
 
-        Publishes in flight stay so; wait for `in_flight` 0 first where that is wanted. In 3.1.1 there is no
-        reason: to have the Will published, close the link without this call.
+        Publishes in flight stay unacknowledged, so wait for `in_flight` to reach 0 first if needed. MQTT
+        3.1.1 has no reason code: to have the Will published, close the connection without this call.
         """
         self._check_connected("disconnect")
         properties = NONE
@@ -327,10 +336,10 @@ class ClientSession:
         self._alive.stop()
         self._state = State.OVER
 
-    # The verbs of every session
+    # Methods common to all protocol sessions
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
-        """Bytes came in. Raises `Violation`; the events before it are then returned by `lost`."""
+        """Parse received bytes and return events. After a `Violation`, `lost` returns the earlier events."""
         if self._state is State.DOWN:
             raise LocalProtocolError("receive: found no link, expected connect() first")
         if self._state is State.OVER:
@@ -361,7 +370,7 @@ class ClientSession:
         return self._take_events()
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """Everything queued, in one piece."""
+        """Return all queued output as a single chunk, and clear the queue."""
         if not self._out:
             return []
         self._alive.sent(now_ns)
@@ -373,18 +382,18 @@ class ClientSession:
         return [data]
 
     def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """The wire drained: QoS 0 publishes given out so far are done."""
+        """Handle a drained write buffer, which completes the QoS 0 publishes written so far."""
         if self._draining:
             self._events.append(Acknowledged(self._draining))
             self._draining = []
         return self._take_events()
 
     def moved(self, now_ns: int) -> None:
-        """The peer takes what was sent, slowly: it is alive, and an answer may take longer."""
+        """Record that the peer is slowly reading sent data, which extends the ping timeout."""
         self._alive.moved(now_ns)
 
     def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """The link is gone, or the owner dropped it. The session stays."""
+        """Handle the end of the connection and return the remaining events. Session state is kept."""
         self._end(None)
         unsent = self._draining + self._unsent
         self._draining, self._unsent = [], []
@@ -396,7 +405,7 @@ class ClientSession:
         return self._take_events()
 
     def deadline_ns(self) -> int | None:
-        """When `on_deadline` is due; 0 while events wait to be handed out."""
+        """Return when `on_deadline` is due, or 0 if events are pending."""
         if self._events:
             return 0
         if self._state is State.CONNECTING:
@@ -410,7 +419,7 @@ class ClientSession:
         return min(due, default=None)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
-        """Queue PINGREQ where due (MQTT 5.0 §3.1.2.10), or find that the server is silent."""
+        """Queue PINGREQ if it is due (MQTT 5.0 §3.1.2.10), and detect response timeouts."""
         if self._state is State.CONNECTING:
             if now_ns >= self._connect_ns + self._timeout_ns:
                 self._end(NoResponse(expected="CONNACK", waited_ns=now_ns - self._connect_ns))
@@ -421,7 +430,7 @@ class ClientSession:
     # Reading
 
     def _read(self, data: bytes, done: list[Entry], now_ns: int) -> None:
-        """Every whole packet in `data`; the rest waits in the buffer. Bursts of PUBACK stay in this loop."""
+        """Handle all complete packets in `data` and buffer the rest. PUBACK has an inline fast path."""
         position, end = 0, len(data)
         in_flight = self._outgoing.in_flight
         is_connected = self._state is State.CONNECTED
@@ -453,7 +462,10 @@ class ClientSession:
             self._buffer += data[position:] if position else data
 
     def _take_packet(self, data: bytes, position: int, done: list[Entry], now_ns: int) -> int:
-        """Handle the packet at `position`; its size, or 0 while it is not whole (then `_need` is set)."""
+        """Handle the packet at `position` and return its size.
+
+        If it is incomplete, set `_need` and return 0.
+        """
         if self._state is State.CONNECTING and data[position] >> 4 != PacketType.CONNACK:
             raise protocol_error(
                 "first packet (MQTT 5.0 section 3.2)",
@@ -479,29 +491,32 @@ class ClientSession:
             return 0
         body = data[position + header : position + size]
         may_be_old = self._state is State.CONNECTING and self._version is Version.V5
-        refused = handshake.old_refusal(body) if may_be_old else None
-        if refused is not None:
-            self._end(refused)
+        rejection = handshake.old_refusal(body) if may_be_old else None
+        if rejection is not None:
+            self._end(rejection)
         else:
             self._handle(decode(data[position], body, self._version), done, now_ns)
         return size
 
     def _take_head(self, data: bytes, position: int, header: int, length: int) -> int:
-        """A publish of any size is allowed in 3.1.1: its payload is skipped, and its owner told. As above."""
-        begin = position + header
-        topic = int.from_bytes(data[begin : begin + 2], "big") if len(data) >= begin + 2 else 0
+        """Deliver an oversized 3.1.1 publish without its payload, since 3.1.1 cannot limit the size.
+
+        Return the number of bytes consumed, or 0 if more are needed.
+        """
+        start = position + header
+        topic = int.from_bytes(data[start : start + 2], "big") if len(data) >= start + 2 else 0
         head = min(length, 2 + topic + (2 if data[position] & _QOS_BITS else 0))
-        if len(data) < begin + max(head, 2):
+        if len(data) < start + max(head, 2):
             self._need = header + max(head, 2)
             return 0
-        packet = decode(data[position], data[begin : begin + head], self._version)
+        packet = decode(data[position], data[start : start + head], self._version)
         assert isinstance(packet, Publish)
         message = self._incoming.publish(packet, skipped_bytes=length - head)
         if message is not None:
             self._events.append(message)
-        there = min(header + length, len(data) - position)
-        self._skip = header + length - there
-        return there
+        consumed = min(header + length, len(data) - position)
+        self._skip = header + length - consumed
+        return consumed
 
     def _handle(self, packet: Packet, done: list[Entry], now_ns: int) -> None:
         match packet:
@@ -547,9 +562,9 @@ class ClientSession:
         self._strays += not is_known
 
     def _connack(self, packet: Connack, now_ns: int) -> None:
-        refused = handshake.refusal(packet, self._version)
-        if refused is not None:
-            self._end(refused)
+        rejection = handshake.refusal(packet, self._version)
+        if rejection is not None:
+            self._end(rejection)
             return
         if packet.session_present and (self._settings.clean_start or not self._has_state):
             raise protocol_error(
@@ -568,7 +583,7 @@ class ClientSession:
         self._incoming.open(session_present=packet.session_present)
         self._outgoing.open(self._server, session_present=packet.session_present)
 
-    # Ends and deadlines
+    # Disconnects and timeouts
 
     def _check_connected(self, verb: str) -> None:
         if self._state is not State.CONNECTED:
@@ -585,14 +600,14 @@ class ClientSession:
             self._alive.pinged(now_ns)
 
     def _give_up(self, violation: Violation) -> None:
-        """Tell the server why (MQTT 5.0 §4.13.1); the owner may still send it before it drops the link."""
+        """End the connection, and in 5.0 queue DISCONNECT with the reason (MQTT 5.0 §4.13.1)."""
         was_connected = self._state is State.CONNECTED
         self._end(None)
         if was_connected and self._version is Version.V5:
             self._out.append(encode.encode(Disconnect(reason=violation.reason), Version.V5))
 
     def _end(self, event: Event | None) -> None:
-        """Nothing more is understood from this link, and what is queued is of no use."""
+        """Mark the connection as unusable and discard buffered input and output."""
         if event is not None:
             self._events.append(event)
         self._state = State.OVER

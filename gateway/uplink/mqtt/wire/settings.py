@@ -1,4 +1,4 @@
-"""What a client asks of a server when it connects (MQTT 5.0 §3.1)."""
+"""Connection settings of an MQTT client (MQTT 5.0 §3.1)."""
 
 from __future__ import annotations
 
@@ -11,42 +11,42 @@ from gateway.uplink.mqtt.wire.packets import Will
 from gateway.uplink.mqtt.wire.terms import PACKET_BYTES_MAX, PACKET_ID_MAX, Version
 
 SESSION_NEVER_EXPIRES: Final = 0xFFFFFFFF  # Session Expiry Interval, MQTT 5.0 §3.1.2.11.2
-REQUESTS_MAX: Final = 64  # SUBSCRIBE and UNSUBSCRIBE without an answer; ours
+REQUESTS_MAX: Final = 64  # maximum pending SUBSCRIBE and UNSUBSCRIBE requests; not an MQTT limit
 IN_FLIGHT_MAX: Final = PACKET_ID_MAX - REQUESTS_MAX  # so that a packet identifier is always free
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
-    """Fixed for the life of a `ClientSession`. Raises LocalProtocolError for what MQTT does not allow.
+    """The fixed settings of a `ClientSession`. Raises LocalProtocolError for values that MQTT forbids.
 
-    `clean_start` false resumes the session of an earlier link of the same `ClientSession`; its first link is
-    always clean. `session_expiry_s`, `receive_maximum`, `topic_alias_maximum`, the two `request_` fields and
-    `user_properties` go to the server in 5.0 only.
+    If `clean_start` is false, a reconnect resumes the session; the first connection always starts clean.
+    `session_expiry_s`, `receive_maximum`, `topic_alias_maximum`, the two `request_` fields and
+    `user_properties` are sent only in 5.0.
     """
 
     client_id: str  # "": the server assigns one (5.0), or the session is clean (3.1.1)
     version: Version = Version.V5
     clean_start: bool = False
-    session_expiry_s: int = 0  # 0: the session ends with the link
+    session_expiry_s: int = 0  # 0: the session ends with the connection
     keep_alive_s: int = 60  # 0: off
     username: str | None = None
     password: bytes | None = None
     will: Will | None = None
-    receive_maximum: int = 256  # QoS 1 and 2 messages to us that may wait for `acknowledge`
-    receive_overrun_max: int = 1024  # how many more are taken: mosquitto 2.0.11 sends several for one PUBACK
-    # Limit (MQTT): One packet from the broker.
+    receive_maximum: int = 256  # maximum incoming QoS 1 and 2 messages awaiting `acknowledge`
+    receive_overrun_max: int = 1024  # tolerated excess: mosquitto 2.0.11 sends several per PUBACK
+    # Limit (MQTT): Size of a packet from the broker.
     # Beyond: MQTT 5 announces the limit to the broker. A larger packet closes the connection.
     maximum_packet_size: int = 1 << 20  # bytes; bounds our inbound buffer in both versions
     topic_alias_maximum: int = 16  # aliases the server may use towards us
     outgoing_packet_size_max: int = (
         PACKET_BYTES_MAX  # bytes; for a 3.1.1 server, which cannot announce its own
     )
-    in_flight_max: int = 1024  # QoS 1 and 2 publishes without acknowledgement; QoS 0 not drained yet
-    is_paced: bool = False  # what waits to be sent again goes only when the owner calls `send_waiting`
-    # In 3.1.1 only, whose server has no Receive Maximum: mosquitto 2.0.11 has 20 places for QoS 2, and sends
-    # PUBACK for a QoS 1 publish that then finds none without keeping it.
+    in_flight_max: int = 1024  # maximum unacknowledged QoS 1 and 2, or undrained QoS 0, publishes
+    is_paced: bool = False  # if true, retransmit only when `send_waiting` is called
+    # Only for 3.1.1, which has no Receive Maximum. Mosquitto 2.0.11 has 20 slots for QoS 2. When they are
+    # full, it acknowledges a QoS 1 publish but discards it.
     qos_2_in_flight_max: int = 10
     response_timeout_s: float = 10.0  # for CONNACK, SUBACK, UNSUBACK and PINGRESP
-    silence_max_s: float = 0.0  # for PINGRESP, where that is longer: behind what a slow line carries
+    silence_max_s: float = 0.0  # PINGRESP timeout, if longer; allows for queued data on a slow link
     request_response_information: bool = False
     request_problem_information: bool = True
     user_properties: tuple[tuple[str, str], ...] = ()

@@ -1,4 +1,4 @@
-"""Words of the standard that every module here uses: protocol versions and control packet types."""
+"""Shared MQTT definitions: protocol versions, control packet types and size limits."""
 
 from __future__ import annotations
 
@@ -36,4 +36,4 @@ class PacketType(enum.IntEnum):
 PACKET_ID_MAX: Final = 65_535  # Two Byte Integer, zero is not used (MQTT 5.0 §2.2.1)
 STRING_BYTES_MAX: Final = 65_535  # UTF-8 Encoded String and Binary Data (MQTT 5.0 §1.5.4, §1.5.6)
 VARINT_MAX: Final = 268_435_455  # Variable Byte Integer (MQTT 5.0 §1.5.5), thus of a Remaining Length
-PACKET_BYTES_MAX: Final = VARINT_MAX + 5  # with its fixed header
+PACKET_BYTES_MAX: Final = VARINT_MAX + 5  # including the fixed header

@@ -1,4 +1,4 @@
-"""Topic Names and Topic Filters (MQTT 5.0 §4.7, §4.8.2): what may be published to and subscribed to."""
+"""Validation of Topic Names and Topic Filters (MQTT 5.0 §4.7, §4.8.2)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from gateway.uplink.mqtt.wire.terms import STRING_BYTES_MAX
 
 
 def name_fault(topic: bytes) -> str:
-    """What is wrong with a Topic Name: "" for nothing (§4.7.1, §4.7.3, §1.5.4)."""
+    """Return why a Topic Name is invalid, or "" if it is valid (§4.7.1, §4.7.3, §1.5.4)."""
     if not topic:
         return "an empty topic name, expected at least one character (MQTT 5.0 section 4.7.3)"
     if len(topic) > STRING_BYTES_MAX:
@@ -23,7 +23,7 @@ def name_fault(topic: bytes) -> str:
 
 
 def filter_fault(topic_filter: str) -> str:
-    """What is wrong with a Topic Filter, shared or not: "" for nothing (§4.7.1, §4.7.3, §4.8.2)."""
+    """Return why a Topic Filter, shared or not, is invalid, or "" if it is valid (§4.7.1, §4.7.3, §4.8.2)."""
     levels = topic_filter.split("/")
     if levels[0] == "$share":
         if len(levels) < 3 or not levels[1] or "+" in levels[1] or "#" in levels[1]:
@@ -43,10 +43,10 @@ def filter_fault(topic_filter: str) -> str:
 
 
 def is_shared(topic_filter: str) -> bool:
-    """Whether it is a Shared Subscription (§4.8.2)."""
+    """Return whether a filter is a Shared Subscription (§4.8.2)."""
     return topic_filter.startswith("$share/")
 
 
 def has_wildcard(topic_filter: str) -> bool:
-    """Whether it matches more than one topic (§4.7.1)."""
+    """Return whether a filter contains a wildcard (§4.7.1)."""
     return "+" in topic_filter or "#" in topic_filter

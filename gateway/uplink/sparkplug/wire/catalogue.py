@@ -1,4 +1,4 @@
-"""The metrics of one edge node: which points, in which devices, under which aliases."""
+"""The catalogue of an edge node's metrics: their points, devices and aliases."""
 
 from __future__ import annotations
 
@@ -17,19 +17,18 @@ from gateway.uplink.sparkplug.wire.columns import (
 )
 from gateway.uplink.sparkplug.wire.payload import DataType, Metric
 
-ALIASES: Final = 1 << 28  # four bytes in a metric; ours
+ALIASES: Final = 1 << 28  # number of aliases, so that each fits in four bytes; not a Sparkplug limit
 
 Known: TypeAlias = Callable[[Layout], Iterable[BirthRow]]
-"""What is known now of the points of a layout."""
+"""A function that returns the current values of a layout's points."""
 
 
 class Catalogue:
-    """What births announce and data and commands refer to.
+    """The metric definitions that births announce and that data and commands refer to.
 
-    An alias follows from the names of its device and tag. So a command that meets a node whose tags have
-    changed meanwhile, also over a restart, is for the same point or for none.
-
-    An integer is Int64 until it has a value that only UInt64 can hold, and then UInt64 until it is negative.
+    An alias is derived from the device and tag names. If the tags change, even across a restart, a command
+    therefore addresses either the same point or none. An integer is Int64 until it has a value that only
+    UInt64 can hold, and then UInt64 until it is negative.
     """
 
     def __init__(
@@ -40,25 +39,27 @@ class Catalogue:
         uses_aliases: bool = True,
         unsigned: Iterable[str] = (),
     ) -> None:
-        """`layouts`: with the columns that are metrics; `names`: as `MetricColumns` takes them.
+        """Build the catalogue.
 
-        Of a tag that is in several layouts the first one counts. `unsigned`: the integers that begin as
-        UInt64, by `device/tag`.
+        `layouts` maps each layout to the columns that are metrics; for a tag in several layouts, the first
+        wins. `names` is as in `MetricColumns`. `unsigned` lists the integers that start as UInt64, by
+        `device/tag`.
         """
         self._uses_aliases: Final = uses_aliases
         self.unsigned: Final[set[str]] = set(unsigned)
         self.retyped: Final[set[str]] = set()  # devices that need a new DBIRTH, because a datatype changed
         self._names: Final = names
-        self._by_name: Final[dict[tuple[str, str], Point]] = {}  # (device, metric)
+        self._by_name: Final[dict[tuple[str, str], Point]] = {}  # keyed by (device, metric name)
         self._points: Final[dict[str, dict[str, tuple[int, Point]]]] = {}  # device → tag → alias and point
         self._by_alias: Final[dict[int, Point]] = {}
-        self._layouts: Final[dict[str, list[tuple[Layout, frozenset[int]]]]] = {}  # with whom they announce
+        # device → layouts and their metric columns
+        self._layouts: Final[dict[str, list[tuple[Layout, frozenset[int]]]]] = {}
         self._columns: Final[dict[Layout, MetricColumns]] = {}
         for layout, columns in layouts.items():
             tags = self._points.setdefault(layout.device, {})
-            own = frozenset(column for column in columns if layout.points[column].tag not in tags)
-            self._layouts.setdefault(layout.device, []).append((layout, own))
-            for column in sorted(own):
+            metric_columns = frozenset(column for column in columns if layout.points[column].tag not in tags)
+            self._layouts.setdefault(layout.device, []).append((layout, metric_columns))
+            for column in sorted(metric_columns):
                 point = layout.points[column]
                 alias = crc32(point.name.encode()) % ALIASES
                 while alias in self._by_alias:
@@ -69,18 +70,18 @@ class Catalogue:
 
     @property
     def devices(self) -> Iterable[str]:
-        """In the order of their births."""
+        """The device names, in the order of their births."""
         return self._points.keys()
 
     def announces_as(self, other: Catalogue) -> bool:
-        """Whether the births of both say the same, whatever the values."""
+        """Return whether both catalogues define the same metrics, ignoring values."""
         return self._announced() == other._announced()
 
-    def births(self, device: str, known: Known) -> bytes:
-        """The metrics of DBIRTH."""
+    def births(self, device: str, current_values: Known) -> bytes:
+        """Return the encoded metrics of a device's DBIRTH."""
         metrics = []
-        for layout, own in self._layouts.get(device, ()):
-            rows = [row for row in known(layout) if row.column in own]
+        for layout, metric_columns in self._layouts.get(device, ()):
+            rows = [row for row in current_values(layout) if row.column in metric_columns]
             columns = self._columns_of(layout)
             encoded = columns.births(rows)
             if columns.has_overflowed and self._retype(layout, ((row.column, row.value) for row in rows)):
@@ -90,7 +91,7 @@ class Catalogue:
         return b"".join(metrics)
 
     def data(self, batch: Batch, *, historical: bool, may_retype: bool = False) -> bytes:
-        """The metrics of DDATA; empty where none of the points is a metric (any more).
+        """Return the encoded metrics of a DDATA, which are empty if no point of the batch is a metric.
 
         With `may_retype`, the device may be in `retyped` afterwards: publish its DBIRTH, then encode the
         batch again.
@@ -128,7 +129,7 @@ class Catalogue:
         return True
 
     def find(self, device: str, metric: Metric) -> Point | str:
-        """The point that a metric of a command means, by alias or name, or what is wrong."""
+        """Return the point that a command's metric addresses by alias or name, or an error message."""
         if metric.alias is not None:
             point = self._by_alias.get(metric.alias)
             if point is None or point.device != device:
@@ -143,16 +144,19 @@ class Catalogue:
         return self._names.get(point.name, point.tag)
 
     def _columns_of(self, layout: Layout) -> MetricColumns:
-        """Also of layouts that only the journal knows: what is still a metric of the same type is said."""
+        """Return the encoder for a layout.
+
+        For old layouts from the journal, it encodes the points that are still metrics of the same type.
+        """
         columns = self._columns.get(layout)
         if columns is None:
             tags = self._points.get(layout.device, {})
-            known = [tags.get(point.tag) for point in layout.points]
+            entries = [tags.get(point.tag) for point in layout.points]
             columns = MetricColumns(
                 layout,
                 [
-                    found[0] if found is not None and found[1].type is point.type else None
-                    for found, point in zip(known, layout.points, strict=True)
+                    entry[0] if entry is not None and entry[1].type is point.type else None
+                    for entry, point in zip(entries, layout.points, strict=True)
                 ],
                 self._names,
                 unsigned=self.unsigned,
@@ -172,7 +176,7 @@ class Catalogue:
 
 
 def shown(metric: Metric) -> str:
-    """A metric's name or alias, for people."""
+    """Format a metric's name or alias for an error message."""
     if metric.name is not None:
         return repr(metric.name)
     return "a metric without name" if metric.alias is None else f"alias {metric.alias}"

@@ -1,4 +1,4 @@
-"""Batches as metrics: columns in, the bytes of `repeated Metric` out, prepared once for each layout."""
+"""Encodes batches as protobuf `repeated Metric` fields, with encoders prepared once per layout."""
 
 from __future__ import annotations
 
@@ -38,9 +38,11 @@ from gateway.uplink.sparkplug.wire.protobuf import Wire, delimited, tag, varint
 QUALITY_GOOD: Final = 192
 QUALITY_BAD: Final = 0
 QUALITY_STALE: Final = 500
-DETAIL: Final = "Detail"  # property beside Quality: the level and the reasons, `uncertain/out-of-range`
-TIME_ORIGIN: Final = "TimeOrigin"  # property: whose clock the timestamp is from; absent: ours, synchronised
-# Properties of births, as Ignition calls those of its tags.
+# property next to Quality with the level and reasons, such as `uncertain/out-of-range`
+DETAIL: Final = "Detail"
+# property naming the timestamp's clock; absent for the gateway's synchronised clock
+TIME_ORIGIN: Final = "TimeOrigin"
+# Birth properties, named like Ignition's tag properties.
 UNIT, LOW, HIGH, DOCUMENTATION = "engUnit", "engLow", "engHigh", "documentation"
 DATATYPES: Final = {
     ValueType.BOOL: DataType.BOOLEAN,
@@ -48,13 +50,13 @@ DATATYPES: Final = {
     ValueType.FLOAT: DataType.DOUBLE,
     ValueType.STRING: DataType.STRING,
     ValueType.BYTES: DataType.BYTES,
-    ValueType.STRUCTURE: DataType.STRING,  # its JSON
+    ValueType.STRUCTURE: DataType.STRING,  # encoded as JSON
 }
-"""What a point of the gateway is as a metric."""
+"""The Sparkplug datatype for each type of point."""
 
 NO_NAMES: Final[Mapping[str, str]] = {}
 
-_TEXTS_MAX: Final = 1024  # combinations of quality and time origin that are kept prepared
+_TEXTS_MAX: Final = 1024  # size of the cache of encoded quality and time origin combinations
 _CLOCK: Final = CLOCK_NOT_SYNCHRONISED | DATED_LATER
 _HISTORICAL: Final = tag(5, Wire.VARINT) + b"\x01"
 _NULL: Final = tag(7, Wire.VARINT) + b"\x01"
@@ -62,13 +64,14 @@ _TIMESTAMP: Final = tag(3, Wire.VARINT)
 _DATATYPE: Final = tag(4, Wire.VARINT)
 _METRIC: Final = tag(2, Wire.LEN)
 _HEADS_MAX: Final = 256
-_HEADS: Final = tuple(_METRIC + varint(size) for size in range(_HEADS_MAX))  # of metrics of so many bytes
+_HEADS: Final = tuple(_METRIC + varint(size) for size in range(_HEADS_MAX))  # metric headers by length
 
 
 def quality_code(quality: Quality) -> int:
-    """The code of Sparkplug 3.0 §6.4.9.1: good 192, bad 0; uncertain is 500, the one code between them.
+    """Return the quality code of Sparkplug 3.0 §6.4.9.1: 192 for good, 0 for bad, 500 for uncertain.
 
-    An uncertain value goes out with its value; the property `Detail` says what is wrong with it.
+    500 is the only other code available. An uncertain value is still sent, with the reason in the `Detail`
+    property.
     """
     return QUALITY_BAD if quality & BAD else QUALITY_STALE if quality & UNCERTAIN else QUALITY_GOOD
 
@@ -86,7 +89,7 @@ def needs_unsigned(value: Value) -> bool:
 
 
 class MetricDefinition(msgspec.Struct, frozen=True):
-    """One point as the births announce it."""
+    """The name, alias and datatype that a birth announces for a point."""
 
     name: str
     alias: int
@@ -94,7 +97,7 @@ class MetricDefinition(msgspec.Struct, frozen=True):
 
 
 class BirthRow(msgspec.Struct, frozen=True):
-    """What is known of one point when it is announced. Times as in `Batch`."""
+    """The current state of one point for a birth message. Times are as in `Batch`."""
 
     column: int
     value: Value
@@ -105,7 +108,7 @@ class BirthRow(msgspec.Struct, frozen=True):
 
 
 class MetricColumns:
-    """The metrics of one layout; the same batch gives the same bytes."""
+    """A deterministic encoder for the metrics of one layout."""
 
     __slots__ = (
         "_abouts",
@@ -127,10 +130,11 @@ class MetricColumns:
         unsigned: Container[str] = (),
         uses_aliases: bool = True,
     ) -> None:
-        """`aliases[column]`: of that point; None where it is no metric of this node.
+        """Prepare the encoder.
 
-        `names`: of metrics that are not called as their tags, by `device/tag`. `unsigned`: the integers that
-        are UInt64, by `device/tag`. Without `uses_aliases`, births have no aliases and data have names.
+        `aliases[column]` is the point's alias, or None if it is not a metric of this node. `names` has the
+        renamed metrics and `unsigned` the UInt64 integers, both by `device/tag`. Without `uses_aliases`,
+        births have no aliases and data messages carry names.
         """
         datatypes = [datatype_of(point, unsigned) for point in layout.points]
         self.definitions: Final = tuple(
@@ -159,24 +163,24 @@ class MetricColumns:
         self._is_all_doubles: Final = all(point.type is ValueType.FLOAT for point in layout.points)
 
     def data(self, batch: Batch, *, historical: bool) -> bytes:
-        """The metrics of NDATA and DDATA: alias, timestamp, value, and what is out of the ordinary.
+        """Encode the metrics of NDATA or DDATA: alias, timestamp, value, and any non-default properties.
 
-        Empty where none of the points is a metric. Never raises for what a batch can hold: a value that its
-        type cannot hold is null and bad.
+        The result is empty if no point is a metric. This never raises for a valid batch: a value that does
+        not fit its datatype is sent as null with bad quality.
         """
         times, clocks, qualities = batch.source_time_ns, batch.time_quality, batch.quality
         flag = _HISTORICAL if historical else b""
-        is_one_time = not isinstance(times, tuple) and not isinstance(clocks, tuple)
+        has_shared_time = not isinstance(times, tuple) and not isinstance(clocks, tuple)
         stamps = _stamps(batch, flag)
-        if is_one_time and self._is_all and batch.columns is None and qualities == GOOD:
+        if has_shared_time and self._is_all and batch.columns is None and qualities == GOOD:
             write = self._doubles if self._is_all_doubles else self._plain
             try:
                 return write(batch.values, next(iter(stamps)).plain)
-            except UnencodableError:  # one of them is no finite number: looked at one by one
+            except UnencodableError:  # fall back to encoding each value separately
                 stamps = _stamps(batch, flag)
         aliases, encoders = self._aliases, self._encoders
-        pieces: list[bytes] = []
-        add = pieces.append
+        chunks: list[bytes] = []
+        add = chunks.append
         columns = batch.columns if batch.columns is not None else range(len(batch.values))
         levels = qualities if isinstance(qualities, tuple) else repeat(qualities)
         for column, value, quality, stamp in zip(columns, batch.values, levels, stamps, strict=False):
@@ -194,21 +198,23 @@ class MetricColumns:
             size = len(body)
             add(_HEADS[size] if size < _HEADS_MAX else _METRIC + varint(size))
             add(body)
-        return b"".join(pieces)
+        return b"".join(chunks)
 
     def births(self, rows: Iterable[BirthRow]) -> bytes:
-        """The metrics of NBIRTH and DBIRTH, of every point given."""
-        pieces: list[bytes] = []
-        stamps: dict[tuple[int, str], _Stamp] = {}  # most rows have the same
+        """Encode the given rows as the metrics of NBIRTH or DBIRTH."""
+        chunks: list[bytes] = []
+        stamps: dict[tuple[int, str], _Stamp] = {}  # most rows share a timestamp
         for row in rows:
             name = self._names[row.column]
             if name:
-                when = _time_of(row.source_time_ns, row.received_ns, row.time_quality)
-                stamp = stamps.get(when) or stamps.setdefault(when, _Stamp.at(*when, b""))
-                pieces.append(
+                time_and_origin = _time_of(row.source_time_ns, row.received_ns, row.time_quality)
+                stamp = stamps.get(time_and_origin) or stamps.setdefault(
+                    time_and_origin, _Stamp.at(*time_and_origin, b"")
+                )
+                chunks.append(
                     delimited(2, name + self._said(row.column, row.value, row.quality, stamp, is_birth=True))
                 )
-        return b"".join(pieces)
+        return b"".join(chunks)
 
     def _doubles(self, values: Sequence[Any], stamp: bytes) -> bytes:
         try:
@@ -233,29 +239,29 @@ class MetricColumns:
                     for alias, encode, value in zip(self._aliases, self._encoders, values, strict=True)
                 ]
             )
-        except IndexError:  # a long text
+        except IndexError:  # a long string exceeds the header table
             raise UnencodableError from None
 
     def _said(self, column: int, value: Value, quality: Quality, stamp: _Stamp, *, is_birth: bool) -> bytes:
-        """Everything of a metric that follows its identity."""
+        """Encode the fields of a metric that follow its name and alias."""
         value, quality = honest(value, quality)
-        said = _NULL
+        value_field = _NULL
         if value is not None:
             try:
-                said = self._encoders[column](value)
+                value_field = self._encoders[column](value)
             except UnencodableError:
                 quality = worst(quality, BAD | OVERFLOW)
                 self.has_overflowed = True
         properties = _properties(quality, stamp.origin, is_birth=is_birth)
         if is_birth:
             properties += self._abouts[column]
-        return stamp.bare + (delimited(9, properties) if properties else b"") + said
+        return stamp.bare + (delimited(9, properties) if properties else b"") + value_field
 
 
 class _Stamp(NamedTuple):
-    """The timestamp of a metric and its flags, with (`plain`) and without what its properties say of it.
+    """A metric's encoded timestamp and flags, with (`plain`) and without (`bare`) the time origin property.
 
-    A time before 1970, which no payload can hold, is 0.
+    Times before 1970, which a payload cannot hold, become 0.
     """
 
     bare: bytes
@@ -270,7 +276,10 @@ class _Stamp(NamedTuple):
 
 
 def _time_of(source_ns: int | None, received_ns: int, clock: Quality) -> tuple[int, str]:
-    """When, and whose clock says so: a time the device did not give is ours, and says what ours was worth."""
+    """Return a value's timestamp and its origin.
+
+    Without a device timestamp, the gateway's time is used, and the origin gives its clock's state.
+    """
     origin = gateway_origin(clock) if clock & _CLOCK else GATEWAY_TIME
     if source_ns is None:
         return received_ns, origin
@@ -278,7 +287,7 @@ def _time_of(source_ns: int | None, received_ns: int, clock: Quality) -> tuple[i
 
 
 def _stamps(batch: Batch, flag: bytes) -> Iterator[_Stamp]:
-    """One for each value."""
+    """Return an iterator over the encoded timestamp of each value in a batch."""
     times, clocks, received_ns = batch.source_time_ns, batch.time_quality, batch.received_ns
     if not isinstance(times, tuple) and not isinstance(clocks, tuple):
         return repeat(_Stamp.at(*_time_of(times, received_ns, clocks), flag))
@@ -292,24 +301,24 @@ def _stamps(batch: Batch, flag: bytes) -> Iterator[_Stamp]:
 
 @functools.lru_cache(maxsize=_TEXTS_MAX)
 def _properties(quality: Quality, origin: str, *, is_birth: bool) -> bytes:
-    """What a PropertySet says of a value: births its quality always, data where it is not plainly good."""
-    said = b""
+    """Encode a value's quality and time origin properties. Data messages omit good quality."""
+    encoded = b""
     if is_birth or quality != GOOD:
-        said += _property(QUALITY, DataType.INT32, tag(3, Wire.VARINT) + varint(quality_code(quality)))
+        encoded += _property(QUALITY, DataType.INT32, tag(3, Wire.VARINT) + varint(quality_code(quality)))
     if quality != GOOD:
-        said += _text_property(DETAIL, quality_text(quality))
+        encoded += _text_property(DETAIL, quality_text(quality))
     if origin != GATEWAY_TIME:
-        said += _text_property(TIME_ORIGIN, origin)
-    return said
+        encoded += _text_property(TIME_ORIGIN, origin)
+    return encoded
 
 
 def _about(point: Point) -> bytes:
-    """What the PropertySet of a birth says of a point besides."""
-    said = _text_property(UNIT, point.unit) if point.unit else b""
+    """Encode a point's unit, range and description as birth properties."""
+    encoded = _text_property(UNIT, point.unit) if point.unit else b""
     for key, limit in ((LOW, point.low), (HIGH, point.high)):
         if limit is not None:
-            said += _property(key, DataType.DOUBLE, tag(6, Wire.I64) + DOUBLE.pack(limit))
-    return said + (_text_property(DOCUMENTATION, point.description) if point.description else b"")
+            encoded += _property(key, DataType.DOUBLE, tag(6, Wire.I64) + DOUBLE.pack(limit))
+    return encoded + (_text_property(DOCUMENTATION, point.description) if point.description else b"")
 
 
 def _text_property(key: str, text: str) -> bytes:

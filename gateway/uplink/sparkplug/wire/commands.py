@@ -1,4 +1,4 @@
-"""What hosts say to a node: NCMD and DCMD, which have no id, no lifetime and no answer, and STATE."""
+"""Parses messages from hosts: STATE, and NCMD and DCMD, which have no ID, expiry or response."""
 
 from __future__ import annotations
 
@@ -23,28 +23,28 @@ from gateway.uplink.sparkplug.wire.protobuf import Malformed
 
 REBIRTH: Final = "Node Control/Rebirth"
 # Limit (Sparkplug): Metrics in one command.
-# Beyond: The command is refused.
-METRICS_MAX: Final = 64  # in one command; ours
-FIELDS_MAX: Final = 40 * METRICS_MAX  # in one command, of 8 where all is said; ours
-# Limit (Sparkplug): The payload of one command.
-# Beyond: The command is refused.
-PAYLOAD_BYTES_MAX: Final = 65_536  # of a command, and of a STATE; ours
+# Beyond: The command is rejected.
+METRICS_MAX: Final = 64  # per command; not a Sparkplug limit
+FIELDS_MAX: Final = 40 * METRICS_MAX  # per command; a complete metric has 8; not a Sparkplug limit
+# Limit (Sparkplug): Payload size of one command.
+# Beyond: The command is rejected.
+PAYLOAD_BYTES_MAX: Final = 65_536  # for commands and STATE; not a Sparkplug limit
 REBIRTH_POINT: Final = Point(device="", tag=REBIRTH, type=ValueType.BOOL)
 
 
 class MetricCommand(msgspec.Struct, frozen=True):
-    """One metric of a command: set this point. `issued_ms`: the host's clock, None where it does not say."""
+    """A request to write one point. `issued_ms` is the host's timestamp, or None if it sent none."""
 
-    device: str  # "": the node itself
+    device: str  # empty for the node itself
     tag: str
     value: Value
     issued_ms: int | None
 
 
 class MetricRefused(msgspec.Struct, frozen=True):
-    """One metric, or a whole command, that asks for nothing that could be done."""
+    """An invalid metric or an invalid command, with the reason for rejecting it."""
 
-    metric: str  # its name or alias; "" where the payload is none
+    metric: str  # name or alias; empty if the whole command is invalid
     reason: str
 
 
@@ -68,29 +68,28 @@ def read_commands(
     find: Callable[[Metric], Point | str],
     datatype: Callable[[Point], DataType] = lambda point: DATATYPES[point.type],
 ) -> list[MetricCommand | MetricRefused]:
-    """Every metric of NCMD or DCMD, in order. `find(metric)`: the point it means, or what is wrong.
+    """Parse the metrics of an NCMD or DCMD, in order. Never raises.
 
-    `datatype(point)` is the datatype in its birth, which applies to a metric that names none.
-
-    The value may have any type that the point can hold without loss: whole numbers of any width, also for a
-    floating-point one, and text of any kind. Never raises.
+    `find(metric)` returns the addressed point or an error message. `datatype(point)` returns the datatype
+    from its birth, which applies if the metric has none. The value may have any type that the point can hold
+    without loss: integers of any width, also for a floating-point point, and any text type.
     """
     if len(payload) > PAYLOAD_BYTES_MAX:
         return [MetricRefused("", f"found {len(payload)} bytes, expected at most {PAYLOAD_BYTES_MAX}")]
     try:
         message = decode_payload(payload, fields_max=FIELDS_MAX)
-    except Malformed as fault:
-        return [MetricRefused("", str(fault))]
+    except Malformed as error:
+        return [MetricRefused("", str(error))]
     if not 0 < len(message.metrics) <= METRICS_MAX:
-        found = f"found {len(message.metrics)} metrics, expected 1 to {METRICS_MAX} in a command"
-        return [MetricRefused("", found)]
+        reason = f"found {len(message.metrics)} metrics, expected 1 to {METRICS_MAX} in a command"
+        return [MetricRefused("", reason)]
     return [_command(metric, find(metric), message.timestamp, datatype) for metric in message.metrics]
 
 
 def read_state(payload: bytes) -> HostState | str:
-    """`{"online": true, "timestamp": ms}`; else what is wrong. What else stands in it is not looked at.
+    """Parse `{"online": true, "timestamp": ms}`, ignoring other keys, or return an error message.
 
-    A timestamp with a fraction, which "a numeric value" allows, is rounded down.
+    A fractional timestamp, which the specification's "numeric value" allows, is rounded down.
     """
     if len(payload) > PAYLOAD_BYTES_MAX:
         return f"found {len(payload)} bytes, expected at most {PAYLOAD_BYTES_MAX}"
@@ -110,39 +109,41 @@ def _command(
     if isinstance(point, str):
         return MetricRefused(name, point)
     try:
-        said = value_of(metric, datatype(point))
-    except Malformed as fault:
-        return MetricRefused(name, str(fault))
-    value = _fitting(point.type, said)
+        metric_value = value_of(metric, datatype(point))
+    except Malformed as error:
+        return MetricRefused(name, str(error))
+    value = _fitting(point.type, metric_value)
     if value is None:
-        shown = "no value" if said is None else type(said).__name__
+        type_name = "no value" if metric_value is None else type(metric_value).__name__
         kind = metric.datatype if metric.datatype is not None else datatype(point)
         # A null value is accepted with any datatype, also an unknown one.
-        kind_name = next((known.name for known in DataType if known == kind), f"datatype {kind}")
-        found = f"found {shown} ({kind_name}), expected {point.type.value}"
-        return MetricRefused(name, found)
+        kind_name = next((member.name for member in DataType if member == kind), f"datatype {kind}")
+        reason = f"found {type_name} ({kind_name}), expected {point.type.value}"
+        return MetricRefused(name, reason)
     issued_ms = metric.timestamp if metric.timestamp is not None else sent_ms
     return MetricCommand(point.device, point.tag, value, issued_ms)
 
 
-def _fitting(kind: ValueType, said: MetricValue) -> Value:
-    """The value as the point holds it; None where it cannot."""
-    if said is None or isinstance(said, DataSet | Template):
+def _fitting(kind: ValueType, metric_value: MetricValue) -> Value:
+    """Convert a metric value to a point's type. Return None if that is impossible."""
+    if metric_value is None or isinstance(metric_value, DataSet | Template):
         return None
-    if kind is ValueType.FLOAT and isinstance(said, int) and not isinstance(said, bool):
-        return float(said) if abs(said) <= 1 << 53 else None
+    if kind is ValueType.FLOAT and isinstance(metric_value, int) and not isinstance(metric_value, bool):
+        return float(metric_value) if abs(metric_value) <= 1 << 53 else None
     if kind is ValueType.STRUCTURE:
-        return _structure(said)
-    is_of_kind = isinstance(said, _PYTHON[kind]) and isinstance(said, bool) == (kind is ValueType.BOOL)
-    return said if is_of_kind else None
+        return _structure(metric_value)
+    is_of_kind = isinstance(metric_value, _PYTHON[kind]) and isinstance(metric_value, bool) == (
+        kind is ValueType.BOOL
+    )
+    return metric_value if is_of_kind else None
 
 
-def _structure(said: MetricValue) -> Value:
+def _structure(metric_value: MetricValue) -> Value:
     try:
-        found = parse_json(said.encode()) if isinstance(said, str) else None
+        parsed = parse_json(metric_value.encode()) if isinstance(metric_value, str) else None
     except Refused:
         return None
-    return found if isinstance(found, list | dict) else None
+    return parsed if isinstance(parsed, list | dict) else None
 
 
 _PYTHON: Final[dict[ValueType, type]] = {

@@ -24,11 +24,11 @@ _LONG_1: Final = tuple(_LONG + varint(number) for number in range(0x80))
 _LONG_2: Final = tuple(_LONG + bytes((number | 0x80,)) for number in range(0x80))
 _LAST: Final = tuple(bytes((number,)) for number in range(0x80))
 _PAIRS: Final = array("H", (number & 0x7F | number << 1 & 0x7F00 | 0x8080 for number in range(0x4000)))
-_END: Final = 0x7FFF  # of a pair that nothing follows
-_MINUS: Final = b"\xff" * 5 + b"\x01"  # the end of numbers from -2^28 to -1, in 64 bits
+_END: Final = 0x7FFF  # clears the continuation bit of a varint's last byte pair
+_MINUS: Final = b"\xff" * 5 + b"\x01"  # varint suffix of 64-bit numbers from -2^28 to -1
 _LONG_3, _LONG_4, _LONG_5, _LONG_6, _LONG_7, _LONG_8, _LONG_9, _LONG_10 = (
     struct.Struct(f"<B{form}").pack for form in ("HB", "HH", "HHB", "HHH", "HHHB", "HHHH", "HHHHB", "HHHHH")
-)  # of so many bytes behind the tag: 14 bits in each H, 7 in a B
+)  # by varint length after the tag: each H holds 14 bits, each B 7
 
 
 class UnencodableError(Exception):
@@ -44,7 +44,7 @@ def _boolean(value: Any) -> bytes:
 
 
 def _long(number: Any) -> bytes:
-    """Beyond 14 bits in two halves, since Python is slower with numbers above 30 bits."""
+    """Encode an Int64 value. Large ones are split in two, because Python is slower above 30 bits."""
     value: int = number
     try:
         if 0 <= value < 0x80:
@@ -52,7 +52,7 @@ def _long(number: Any) -> bytes:
         if 0 < value < 0x4000:
             return _LONG_2[value & 0x7F] + _LAST[value >> 7]
         low, high = value & 0xFFFFFFF, value >> 28
-    except TypeError:  # no whole number
+    except TypeError:  # not an integer
         raise UnencodableError from None
     first, second = _PAIRS[low & 0x3FFF], _PAIRS[low >> 14]
     if not high:
@@ -72,7 +72,7 @@ def _long(number: Any) -> bytes:
         return _LONG_8(_LONG_TAG, first, second, third, _PAIRS[rest] & _END)
     if 0 < rest < 1 << 21:
         return _LONG_9(_LONG_TAG, first, second, third, _PAIRS[rest & 0x3FFF], rest >> 14)
-    if -(1 << 21) <= rest < 0:  # the last of 64 bits is a byte of its own
+    if -(1 << 21) <= rest < 0:  # the 64th bit needs a separate byte
         return _LONG_10(_LONG_TAG, first, second, third, _PAIRS[rest & 0x3FFF], rest >> 14 & 0x7F | 0x180)
     raise UnencodableError
 
@@ -97,7 +97,7 @@ def _string(value: Any) -> bytes:
         raise UnencodableError
     try:
         data: bytes = value.encode()
-    except UnicodeEncodeError:  # half of a surrogate pair
+    except UnicodeEncodeError:  # a lone surrogate
         raise UnencodableError from None
     return _STRING + varint(len(data)) + data
 

@@ -1,4 +1,7 @@
-"""The state of one Sparkplug edge node, without I/O: births, deaths, numbers, the primary host, requests."""
+"""The state machine of a Sparkplug edge node, without I/O.
+
+It covers births, deaths, sequence numbers, the primary host and commands.
+"""
 
 from __future__ import annotations
 
@@ -25,21 +28,21 @@ from gateway.uplink.sparkplug.wire.payload import DataType, Metric, Payload, enc
 from gateway.uplink.sparkplug.wire.protobuf import Wire, tag, varint
 from gateway.uplink.sparkplug.wire.topics import Address, MessageType, name_fault, state_topic
 
-NUMBERS: Final = 256  # of seq and bdSeq: 0 to 255 (tck-id-payloads-sequence-num-incrementing)
-REBIRTH_EVERY_NS: Final = 1_000_000_000  # ours: a host that asks more often is answered once in this time
+NUMBERS: Final = 256  # seq and bdSeq run from 0 to 255 (tck-id-payloads-sequence-num-incrementing)
+REBIRTH_EVERY_NS: Final = 1_000_000_000  # minimum interval between rebirths; not a Sparkplug limit
 _TIMESTAMP: Final = tag(1, Wire.VARINT)
 _SEQ: Final = tag(3, Wire.VARINT)
 
 Outgoing: TypeAlias = tuple[bytes, bytes]
-"""(topic, payload), QoS 0, not retained."""
+"""A (topic, payload) message, to be published with QoS 0 and not retained."""
 
 
 class HostOffline(msgspec.Struct, frozen=True):
-    """The primary host is gone: publish `death`, disconnect, connect anew and wait for it."""
+    """The primary host went offline. The caller publishes `death`, reconnects and waits for the host."""
 
 
 class Ignored(msgspec.Struct, frozen=True):
-    """A message that changes nothing, and why."""
+    """An incoming message that was ignored, and the reason."""
 
     topic: str
     reason: str
@@ -48,17 +51,17 @@ class Ignored(msgspec.Struct, frozen=True):
 OwnValue: TypeAlias = bool | int | float | str
 
 About: TypeAlias = Mapping[str, OwnValue]
-"""Metrics of the node itself, by name: as many and of the same types as long as the node lives."""
+"""The node's own metrics by name. Names and types must not change during the node's lifetime."""
 
 Event: TypeAlias = HostOffline | Ignored | MetricCommand | MetricRefused
 
 
 class EdgeNode:
-    """One node over many connections, one after the other.
+    """An edge node that spans successive connections.
 
-    For each connection: `begin`, CONNECT with the will it returns, SUBSCRIBE to `subscriptions`, and once
-    that is answered `subscribed`. Whenever `births_due`, `births` come before anything else; data only go out
-    while `is_alive`. Every message that a verb returns has a number: publish it, in order, or drop the
+    For each connection, call `begin`, send CONNECT with the will it returns, subscribe to `subscriptions`,
+    and call `subscribed` on the response. Whenever `births_due` is true, publish `births` first. Publish data
+    only while `is_alive`. Every returned message has a sequence number: publish it in order, or drop the
     connection.
     """
 
@@ -70,30 +73,30 @@ class EdgeNode:
         layouts: Mapping[Layout, Sequence[int]],
         uses_aliases: bool = True,
     ) -> None:
-        """`layouts`: with the columns that are metrics. Raises `LocalProtocolError` for a bad name."""
+        """`layouts` maps layouts to their metric columns. Raises `LocalProtocolError` for an invalid name."""
         self.address: Final = address
         self.primary_host: Final = primary_host
         for name in (address.group, address.node, *([primary_host] if primary_host else ())):
             _check_name(name)
         self._uses_aliases: Final = uses_aliases
         self._catalogue = Catalogue({})
-        self._topics: dict[str, bytes] = {}  # device → that of its DDATA
+        self._topics: dict[str, bytes] = {}  # device → DDATA topic
         self._bd_seq = 0
         self._seq = 0
-        self._alive: set[str] = set()  # devices
+        self._alive: set[str] = set()  # devices with a DBIRTH and no later DDEATH
         self._is_subscribed = False
         self._host: HostState | None = None
-        self.is_host_doubtful = False  # its last STATE was an offline older than its online
+        self.is_host_doubtful = False  # the host's last STATE was offline, but older than its online STATE
         self._born_ns: int | None = None
-        self._rebirth_ns: int | None = None  # when one is due
-        self._about: About = {}  # as it was said last
-        self.is_alive = False  # whether data may go out
+        self._rebirth_ns: int | None = None  # when a requested rebirth is due
+        self._about: About = {}  # node metrics as last published
+        self.is_alive = False  # whether data may be published
         self.define(layouts)
 
     def define(self, layouts: Mapping[Layout, Sequence[int]], names: Mapping[str, str] = NO_NAMES) -> None:
-        """The metrics from now on. Births are due where they say something else than before.
+        """Replace the metric definitions. A rebirth becomes due if they changed.
 
-        `names`: of metrics that are not called as their tags, by `device/tag`.
+        `names` has the renamed metrics, by `device/tag`.
         """
         catalogue = Catalogue(
             layouts, names, uses_aliases=self._uses_aliases, unsigned=self._catalogue.unsigned
@@ -107,21 +110,21 @@ class EdgeNode:
 
     @property
     def devices(self) -> tuple[str, ...]:
-        """In the order of their births."""
+        """The device names, in the order of their births."""
         return tuple(self._topics)
 
     def is_device_alive(self, device: str) -> bool:
-        """Whether its birth is out and no death after it."""
+        """Return whether a device has had a DBIRTH and no later DDEATH."""
         return device in self._alive
 
     @property
     def births_due(self) -> bool:
-        """Whether NBIRTH and DBIRTH shall go out now: they did not yet, or are asked for again."""
+        """Whether NBIRTH and DBIRTH must be published now, initially or as a rebirth."""
         return not self.is_alive and not self.waits_for
 
     @property
     def waits_for(self) -> str:
-        """What is missing before births can go out, for people; empty when nothing is."""
+        """A description of what prevents the births, or an empty string."""
         if not self._is_subscribed:
             return "the broker to take our subscriptions"
         if self.primary_host is None or (self._host is not None and self._host.online):
@@ -131,15 +134,15 @@ class EdgeNode:
 
     @property
     def host_since(self) -> int | None:
-        """The timestamp of the primary host's STATE, another one with each of its lives; None without one."""
+        """The timestamp of the primary host's STATE, which identifies its session, or None."""
         return None if self._host is None else self._host.timestamp_ms
 
-    # A connection
+    # Connection lifecycle
 
     def begin(self, bd_seq: int, now_ms: int) -> Outgoing:
-        """A connection is about to be made: its will, to be registered with QoS 1 and not retained.
+        """Start a connection and return its will, to be registered with QoS 1 and not retained.
 
-        `bd_seq` is one more than that of the connection before, also over a restart
+        `bd_seq` is one more than that of the previous connection, even across a restart
         (tck-id-message-flow-edge-node-birth-publish-will-message-payload-bdSeq).
         """
         if not 0 <= bd_seq < NUMBERS:
@@ -149,37 +152,46 @@ class EdgeNode:
         return self.death(now_ms)
 
     def subscriptions(self) -> tuple[str, ...]:
-        """Filters to subscribe to with QoS 1 before any birth (tck-id-message-flow-edge-node-ncmd-subscribe).
+        """Return the filters to subscribe to with QoS 1 before any birth.
 
-        The STATE of the primary host is retained and wanted at once; a retained command is refused.
+        See tck-id-message-flow-edge-node-ncmd-subscribe. The primary host's retained STATE is needed at once;
+        retained commands are rejected.
         """
-        own = [self.address.topic(MessageType.NCMD), self.address.topic(MessageType.DCMD, "+")]
-        return tuple(own if self.primary_host is None else [*own, state_topic(self.primary_host)])
+        command_filters = [self.address.topic(MessageType.NCMD), self.address.topic(MessageType.DCMD, "+")]
+        return tuple(
+            command_filters
+            if self.primary_host is None
+            else [*command_filters, state_topic(self.primary_host)]
+        )
 
     def subscribed(self) -> None:
-        """The broker took the subscriptions."""
+        """Record that the broker has responded to the subscriptions."""
         self._is_subscribed = True
 
     def end(self) -> None:
-        """The connection is over: nothing is alive any more."""
+        """Reset the node and its devices after the connection has ended."""
         self.is_alive = self._is_subscribed = False
         self._alive.clear()
         self._host = None
         self.is_host_doubtful = False
         self._born_ns = self._rebirth_ns = None
 
-    # Out
+    # Outgoing messages
 
     def births(
-        self, known: Known, *, now_ns: int, now_ms: int, about: About | None = None, dead: Container[str] = ()
+        self,
+        current_values: Known,
+        *,
+        now_ns: int,
+        now_ms: int,
+        about: About | None = None,
+        dead: Container[str] = (),
     ) -> Iterator[Outgoing]:
-        """NBIRTH, then DBIRTH of every device, with what is known when its turn comes; `seq` begins anew.
+        """Yield NBIRTH, then a DBIRTH with current values for each device not in `dead`. `seq` restarts.
 
-        Before them DDEATH of devices that are gone since the births before. Made one by one, so that whoever
-        publishes them may do other work in between; data of a device may go out once its birth was taken.
-        Devices in `dead` get no DBIRTH.
-
-        Raises `LocalProtocolError` while something is missing
+        A DDEATH for each device removed since the last births comes first. Messages are built lazily, so the
+        caller can do other work in between. A device's data may be sent once its DBIRTH has been yielded.
+        Raises `LocalProtocolError` if `waits_for` is not empty
         (tck-id-message-flow-edge-node-birth-publish-phid-wait).
         """
         if self.waits_for:
@@ -200,10 +212,10 @@ class EdgeNode:
         yield self._topic(MessageType.NBIRTH), payload
         for device in self.devices:
             if device not in self._alive and device not in dead:
-                yield self.device_birth(device, known, now_ms=now_ms)
+                yield self.device_birth(device, current_values, now_ms=now_ms)
 
     def about(self, values: About, *, now_ms: int) -> Outgoing | None:
-        """NDATA with what is new about the node itself since it was said last; None for nothing."""
+        """Return an NDATA message with the node's changed metrics, or None if none changed."""
         self._check_alive("NDATA")
         changed = {name: value for name, value in values.items() if self._about.get(name) != value}
         if not changed:
@@ -213,21 +225,21 @@ class EdgeNode:
         payload = encode_payload(Payload(timestamp=now_ms, metrics=metrics, seq=self._next_seq()))
         return self._topic(MessageType.NDATA), payload
 
-    def device_birth(self, device: str, known: Known, *, now_ms: int) -> Outgoing:
-        """DBIRTH of one device."""
+    def device_birth(self, device: str, current_values: Known, *, now_ms: int) -> Outgoing:
+        """Return a device's DBIRTH and mark the device alive."""
         self._check_alive("DBIRTH")
-        metrics = self._catalogue.births(device, known)
+        metrics = self._catalogue.births(device, current_values)
         self._alive.add(device)
         return self._topic(MessageType.DBIRTH, device), self._numbered(metrics, now_ms)
 
     def device_death(self, device: str, *, now_ms: int) -> Outgoing:
-        """DDEATH: the device cannot be reached (tck-id-operational-behavior-device-ddeath)."""
+        """Return the DDEATH of an unreachable device (tck-id-operational-behavior-device-ddeath)."""
         self._check_alive("DDEATH", device)
         self._alive.discard(device)
         return self._topic(MessageType.DDEATH, device), self._numbered(b"", now_ms)
 
     def metrics(self, batch: Batch, *, historical: bool, may_retype: bool = False) -> bytes:
-        """What `data` takes; empty where none of the points is a metric of this node (any more).
+        """Encode a batch's metrics for `data`. The result is empty if no point is a metric of this node.
 
         With `may_retype`, check `is_retyped` before the result is used.
         """
@@ -238,36 +250,40 @@ class EdgeNode:
         return device in self._catalogue.retyped
 
     def data(self, device: str, metrics: bytes, *, now_ms: int) -> Outgoing:
-        """DDATA."""
+        """Return a DDATA message with the encoded metrics."""
         self._check_alive("DDATA", device)
         return self._topics[device], self._numbered(metrics, now_ms)
 
     def data_topic(self, device: str) -> bytes:
-        """Of DDATA; empty for a device that is none of this node."""
+        """Return a device's DDATA topic, or empty bytes if the device is unknown."""
         return self._topics.get(device, b"")
 
     def renew(self) -> None:
-        """Births are due again, as if a host had asked for them."""
+        """Make a rebirth due, as if a host had requested it."""
         self.is_alive = False
 
     def death(self, now_ms: int) -> Outgoing:
-        """NDEATH: the will, and what goes out before DISCONNECT; no seq (tck-id-payloads-ndeath-seq)."""
+        """Return the NDEATH, used as the will and before DISCONNECT.
+
+        It has no seq (tck-id-payloads-ndeath-seq).
+        """
         payload = Payload(timestamp=now_ms, metrics=[self._bd_seq_metric(now_ms)])
         return self._topic(MessageType.NDEATH), encode_payload(payload)
 
-    # In
+    # Incoming messages
 
     def receive(self, topic: str, payload: bytes, *, retained: bool, now_ns: int) -> list[Event]:
-        """What a message means. Never raises, whatever the bytes."""
+        """Handle an incoming message and return the resulting events. Never raises for any payload."""
         if self.primary_host is not None and topic == state_topic(self.primary_host):
             return self._state(topic, payload)
         if retained:
             return [Ignored(topic, "found a retained message, expected a command that was sent just now")]
         if topic == self.address.topic(MessageType.NCMD):
-            asked = [
-                self._node_command(topic, one, now_ns) for one in read_commands(payload, self._node_metric)
+            events = [
+                self._node_command(topic, command, now_ns)
+                for command in read_commands(payload, self._node_metric)
             ]
-            return [event for event in asked if event is not None]
+            return [event for event in events if event is not None]
         device = topic.removeprefix(self.address.topic(MessageType.DCMD) + "/")
         if device == topic or device not in self._topics:
             return [Ignored(topic, "found a topic of no device of this node")]
@@ -277,40 +293,42 @@ class EdgeNode:
         return list(read_commands(payload, lambda metric: catalogue.find(device, metric), catalogue.datatype))
 
     def deadline_ns(self) -> int | None:
-        """When `on_deadline` is due."""
+        """Return when `on_deadline` is due, or None."""
         return self._rebirth_ns
 
     def on_deadline(self, now_ns: int) -> None:
-        """A rebirth that was asked for too soon after the last birth is due."""
+        """Trigger a postponed rebirth once its minimum interval has passed."""
         if self._rebirth_ns is not None and now_ns >= self._rebirth_ns:
             self._rebirth_ns = None
             self.is_alive = False
 
     def _state(self, topic: str, payload: bytes) -> list[Event]:
-        """An offline older than the online ends nothing: it may be the will of an earlier connection
-        (tck-id-operational-behavior-edge-node-termination-host-offline-timestamp). But some hosts make their
-        will before their online, and are dead then.
+        """Handle the primary host's STATE.
+
+        An offline STATE older than the online one is ignored, as it may be the will of an earlier connection
+        (tck-id-operational-behavior-edge-node-termination-host-offline-timestamp). However, some hosts
+        timestamp their will before their online STATE, so the host is marked as doubtful.
         """
         state = read_state(payload)
         if isinstance(state, str):
             return [Ignored(topic, state)]
         if self._host is not None and state.timestamp_ms < self._host.timestamp_ms:
-            found = f"found timestamp {state.timestamp_ms}, expected at least {self._host.timestamp_ms}"
+            reason = f"found timestamp {state.timestamp_ms}, expected at least {self._host.timestamp_ms}"
             if self._host.online and not state.online:
                 self.is_host_doubtful = True
-                found += "; in case the host is gone all the same, the next one gets again what it may miss"
-            return [Ignored(topic, found)]
+                reason += "; in case the host is gone all the same, the next one gets again what it may miss"
+            return [Ignored(topic, reason)]
         if self.is_host_doubtful and state != self._host:
-            self.is_alive = False  # another life of the host
+            self.is_alive = False  # the host has a new session and needs a rebirth
         self.is_host_doubtful = False
         self._host = state
         return [HostOffline()] if not state.online and self._born_ns is not None else []
 
-    def _node_command(self, topic: str, found: MetricCommand | MetricRefused, now_ns: int) -> Event | None:
-        if isinstance(found, MetricRefused):
-            return found
-        if found.value is not True:
-            return Ignored(topic, f"found {REBIRTH} {found.value!r}, expected true")
+    def _node_command(self, topic: str, command: MetricCommand | MetricRefused, now_ns: int) -> Event | None:
+        if isinstance(command, MetricRefused):
+            return command
+        if command.value is not True:
+            return Ignored(topic, f"found {REBIRTH} {command.value!r}, expected true")
         if self._born_ns is None:
             return Ignored(topic, "found a request for a rebirth before the birth, which is on its way")
         due_ns = self._born_ns + REBIRTH_EVERY_NS
@@ -323,7 +341,7 @@ class EdgeNode:
             return REBIRTH_POINT
         return f"found {shown(metric)}, expected {REBIRTH}"
 
-    # Parts
+    # Helpers
 
     def _bd_seq_metric(self, now_ms: int) -> Metric:
         return Metric(name="bdSeq", timestamp=now_ms, datatype=DataType.INT64, long_value=self._bd_seq)
@@ -339,15 +357,19 @@ class EdgeNode:
     def _topic(self, kind: MessageType, device: str = "") -> bytes:
         return self.address.topic(kind, device).encode()
 
-    def _check_alive(self, what: str, device: str = "") -> None:
+    def _check_alive(self, message_type: str, device: str = "") -> None:
         if not self.is_alive:
-            raise LocalProtocolError(f"{what}: found births that are due or not out yet, expected them first")
+            raise LocalProtocolError(
+                f"{message_type}: found births that are due or not out yet, expected them first"
+            )
         if device and device not in self._alive:
-            raise LocalProtocolError(f"{what} of {device}: found no DBIRTH before it, expected device_birth")
+            raise LocalProtocolError(
+                f"{message_type} of {device}: found no DBIRTH before it, expected device_birth"
+            )
 
 
 def _own_metric(name: str, value: OwnValue, now_ms: int) -> Metric:
-    """Of the node itself, by name."""
+    """Build a named metric of the node itself."""
     if isinstance(value, bool):
         return Metric(name=name, timestamp=now_ms, datatype=DataType.BOOLEAN, boolean_value=value)
     if isinstance(value, int):
@@ -358,5 +380,5 @@ def _own_metric(name: str, value: OwnValue, now_ms: int) -> Metric:
 
 
 def _check_name(name: str) -> None:
-    if fault := name_fault(name):
-        raise LocalProtocolError(f"Sparkplug name: found {fault}")
+    if problem := name_fault(name):
+        raise LocalProtocolError(f"Sparkplug name: found {problem}")

@@ -1,4 +1,4 @@
-"""Metrics that one message cannot hold, in several."""
+"""Splits encoded metrics that are too large for one message."""
 
 from __future__ import annotations
 
@@ -8,23 +8,23 @@ _MORE = 0x80
 
 
 def parts(metrics: bytes, bytes_max: int) -> Iterator[bytes]:
-    """`metrics`, as `MetricColumns` writes them, in pieces of at most so many bytes, in order.
+    """Split metrics encoded by `MetricColumns` into chunks of at most `bytes_max` bytes, in order.
 
-    A metric that is larger comes alone, and larger than that.
+    A single metric above the limit becomes an oversized chunk of its own.
     """
-    begin = end = 0
+    start = end = 0
     while end < len(metrics):
         stop = _end_of(metrics, end)
-        if stop - begin > bytes_max and end > begin:
-            yield metrics[begin:end]
-            begin = end
+        if stop - start > bytes_max and end > start:
+            yield metrics[start:end]
+            start = end
         end = stop
-    if end > begin:
-        yield metrics[begin:end]
+    if end > start:
+        yield metrics[start:end]
 
 
 def _end_of(data: bytes, start: int) -> int:
-    """Behind the metric at `start`: a tag of one byte, a varint with the length, and so many bytes."""
+    """Return the end offset of the metric at `start`: a one-byte tag, a varint length and the content."""
     at, length, shift = start + 1, 0, 0
     while data[at] & _MORE:
         length |= (data[at] & 0x7F) << shift

@@ -1,4 +1,4 @@
-"""`org.eclipse.tahu.protobuf.Payload` of Sparkplug 3.0 (§6.4): its messages, read and written."""
+"""Encodes and decodes the `org.eclipse.tahu.protobuf.Payload` messages of Sparkplug 3.0 (§6.4)."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class DataType(enum.IntEnum):
 
 
 class DataSetValue(msgspec.Struct, kw_only=True):
-    """One cell; its column says the type."""
+    """A cell of a data set. Its column determines the type."""
 
     int_value: int | None = None
     long_value: int | None = None
@@ -77,7 +77,7 @@ class Row(msgspec.Struct, kw_only=True):
 
 
 class DataSet(msgspec.Struct, kw_only=True):
-    """A table."""
+    """A table with named, typed columns."""
 
     num_of_columns: int | None = None
     columns: list[str] = []
@@ -101,20 +101,20 @@ class PropertyValue(msgspec.Struct, kw_only=True):
 
 
 class PropertySet(msgspec.Struct, kw_only=True):
-    """As many keys as values."""
+    """A set of properties, as parallel lists of keys and values."""
 
     keys: list[str] = []
     values: list[PropertyValue] = []
 
 
 class PropertySetList(msgspec.Struct, kw_only=True):
-    """Property sets."""
+    """A list of property sets."""
 
     propertyset: list[PropertySet] = []
 
 
 class MetaData(msgspec.Struct, kw_only=True):
-    """About bytes and files."""
+    """Metadata of a bytes or file metric."""
 
     is_multi_part: bool | None = None
     content_type: str | None = None
@@ -186,7 +186,7 @@ MetricValue: TypeAlias = bool | int | float | str | bytes | DataSet | Template |
 
 
 def _one_of(first: int, *more: Field) -> dict[int, Field]:
-    """The scalars every `oneof value` begins with, from number `first`; then what only some have."""
+    """Return the scalar fields of a `oneof value`, followed by `more`, numbered from `first`."""
     scalars = (
         ("int_value", Kind.UINT32),
         ("long_value", Kind.UINT64),
@@ -268,12 +268,12 @@ SCHEMA: Final[dict[type[msgspec.Struct], dict[int, Field]]] = {
 
 
 def encode_payload(payload: Payload) -> bytes:
-    """The bytes of a message. For births and deaths; values go through `columns`."""
+    """Encode a payload. Used for births and deaths; values are encoded by `columns`."""
     return encode_message(payload, SCHEMA)
 
 
 def decode_payload(data: bytes, *, fields_max: int = FIELDS_MAX) -> Payload:
-    """The message in `data`. Raises `Malformed` for anything else, in bounded time and memory."""
+    """Decode a payload in bounded time and memory. Raises `Malformed` for invalid data."""
     return decode_message(Payload, data, SCHEMA, fields_max=fields_max)
 
 
@@ -294,42 +294,41 @@ _HELD_IN: Final = {
     DataType.TEMPLATE: "template_value",
     DataType.BYTES: "bytes_value",
     DataType.FILE: "bytes_value",
-}  # arrays too are in bytes_value, packed: they are handed out as they came
+}  # arrays are also in bytes_value, and are returned still packed
 _ALL_VALUES: Final = tuple(field.name for field in SCHEMA[Metric].values() if field.is_oneof)
 
 
 def value_of(metric: Metric, datatype: int | None = None) -> MetricValue:
-    """What the metric says, by its own datatype or, where it has none, by that of its birth.
+    """Return a metric's value, using its own datatype or else `datatype` from its birth.
 
-    Whole numbers are taken from `int_value` and `long_value` alike, as encoders in the field disagree
-    (UInt32); negative ones in `int_value` have the type's width or 32 bits, in `long_value` 64. None for
-    `is_null`. Arrays are bytes, still packed.
-
-    Raises `Malformed` where the value is missing, of another type, or out of the type's range.
+    Integers are read from either `int_value` or `long_value`, because encoders disagree about UInt32.
+    Negative ones have the type's width or 32 bits in `int_value`, and 64 bits in `long_value`. The result is
+    None for `is_null`, and packed bytes for arrays. Raises `Malformed` if the value is missing, of another
+    type or out of range.
     """
     if metric.is_null:
         return None
     kind = metric.datatype if metric.datatype is not None else datatype
-    where = f"metric {metric.name if metric.name is not None else metric.alias}"
+    context = f"metric {metric.name if metric.name is not None else metric.alias}"
     if kind is None or kind == DataType.UNKNOWN or not 0 < kind <= DataType.DATE_TIME_ARRAY:
-        raise Malformed(where, found=f"datatype {kind}", expected="1 to 34")
+        raise Malformed(context, found=f"datatype {kind}", expected="1 to 34")
     kind = DataType(kind)
     if kind in _BITS:
         raw = metric.int_value if metric.int_value is not None else metric.long_value
         if raw is not None:
-            return _whole(where, kind, raw, (_BITS[kind], 32) if metric.int_value is not None else (64,))
-        held = "int_value or long_value"
+            return _whole(context, kind, raw, (_BITS[kind], 32) if metric.int_value is not None else (64,))
+        value_field = "int_value or long_value"
     else:
-        held = _HELD_IN.get(kind, "bytes_value")
-        value: MetricValue = getattr(metric, held)
+        value_field = _HELD_IN.get(kind, "bytes_value")
+        value: MetricValue = getattr(metric, value_field)
         if value is not None:
             return value
-    found = next((name for name in _ALL_VALUES if getattr(metric, name) is not None), "no value")
-    raise Malformed(where, found=found, expected=f"{held} for {kind.name}")
+    actual_field = next((name for name in _ALL_VALUES if getattr(metric, name) is not None), "no value")
+    raise Malformed(context, found=actual_field, expected=f"{value_field} for {kind.name}")
 
 
-def _whole(where: str, kind: DataType, raw: int, widths: tuple[int, ...]) -> int:
-    """`widths`: of the two's complement that a negative number may stand in."""
+def _whole(context: str, kind: DataType, raw: int, widths: tuple[int, ...]) -> int:
+    """Decode and range-check an integer. `widths` are the accepted two's complement widths in bits."""
     bits = _BITS[kind]
     if kind not in _SIGNED:
         if raw < 1 << bits:
@@ -341,4 +340,4 @@ def _whole(where: str, kind: DataType, raw: int, widths: tuple[int, ...]) -> int
         for width in widths:
             if (1 << width) - top <= raw < 1 << width:
                 return raw - (1 << width)
-    raise Malformed(where, found=str(raw), expected=f"a number of {bits} bits for {kind.name}")
+    raise Malformed(context, found=str(raw), expected=f"a number of {bits} bits for {kind.name}")

@@ -12,9 +12,9 @@ import msgspec
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
 # Limit (Sparkplug): Levels of nesting in a payload.
-# Beyond: It is refused as malformed.
-DEPTH_MAX: Final = 16  # messages inside each other: templates of templates, property sets of property sets
-FIELDS_MAX: Final = 200_000  # in one payload, those of messages inside it too; ours, protobuf has no limit
+# Beyond: The payload is rejected as malformed.
+DEPTH_MAX: Final = 16  # nested messages, such as templates or property sets within each other
+FIELDS_MAX: Final = 200_000  # per payload, including nested messages; protobuf itself has no limit
 _VARINT_BYTES_MAX: Final = 10  # 64 bits in groups of seven
 _UINT32: Final = 0xFFFFFFFF
 _UINT64: Final = 0xFFFFFFFFFFFFFFFF
@@ -23,14 +23,14 @@ _DOUBLE: Final = struct.Struct("<d")
 
 
 class Malformed(RemoteProtocolError):
-    """Bytes that are no payload: where, what was found, what was expected."""
+    """The data is not a valid payload. The message gives the location and what was found and expected."""
 
-    def __init__(self, where: str, *, found: str, expected: str) -> None:
-        super().__init__(f"{where}: found {found}, expected {expected}")
+    def __init__(self, context: str, *, found: str, expected: str) -> None:
+        super().__init__(f"{context}: found {found}, expected {expected}")
 
 
 class Wire(enum.IntEnum):
-    """Wire types; the groups of old (3, 4) are refused."""
+    """Protobuf wire types. The deprecated group types (3, 4) are rejected."""
 
     VARINT = 0
     I64 = 1
@@ -52,12 +52,12 @@ class Kind(enum.Enum):
 
     @property
     def wire(self) -> Wire:
-        """How it is framed."""
+        """The wire type of this field type."""
         return self.value[0]
 
 
 class Field(NamedTuple):
-    """One field of a message: the attribute that holds it. `is_oneof`: setting it clears the others."""
+    """A message field and the attribute that holds it. Setting an `is_oneof` field clears the others."""
 
     name: str
     kind: Kind
@@ -71,7 +71,7 @@ MessageT = TypeVar("MessageT", bound=msgspec.Struct)
 
 
 def varint(number: int) -> bytes:
-    """`number`, 0 to 2^64 - 1, as a varint."""
+    """Encode a number from 0 to 2^64 - 1 as a varint."""
     if number < 0x80:
         return _BYTES[number]
     if number < 0x4000:
@@ -85,27 +85,27 @@ def varint(number: int) -> bytes:
 
 
 def tag(number: int, wire: Wire) -> bytes:
-    """Field number and wire type, in front of each value."""
+    """Encode the field number and wire type that precede a value."""
     return varint(number << 3 | wire)
 
 
 def delimited(number: int, content: bytes) -> bytes:
-    """A field that carries its length."""
+    """Encode a length-delimited field."""
     return tag(number, Wire.LEN) + varint(len(content)) + content
 
 
 def encode_message(message: msgspec.Struct, schema: Schema) -> bytes:
-    """The fields that are set (not None, not empty), by number. Raises `LocalProtocolError` out of range."""
-    pieces: list[bytes] = []
+    """Encode the fields that are not None or empty. Raises `LocalProtocolError` for a value out of range."""
+    chunks: list[bytes] = []
     for number, field in schema[type(message)].items():
-        held = getattr(message, field.name)
-        values = held if field.is_repeated else () if held is None else (held,)
-        pieces += [tag(number, field.kind.wire) + _encoded(field, value, schema) for value in values]
-    return b"".join(pieces)
+        attribute = getattr(message, field.name)
+        values = attribute if field.is_repeated else () if attribute is None else (attribute,)
+        chunks += [tag(number, field.kind.wire) + _encoded(field, value, schema) for value in values]
+    return b"".join(chunks)
 
 
 def decode_message(kind: type[MessageT], data: bytes, schema: Schema, *, fields_max: int) -> MessageT:
-    """The message; unknown fields are skipped. Raises `Malformed`, whatever the bytes."""
+    """Decode a message, skipping unknown fields. Any invalid data raises `Malformed`."""
     return _Decoder(schema, fields_max).message(kind, data, depth=1)
 
 
@@ -130,7 +130,7 @@ def _encoded(field: Field, value: Any, schema: Schema) -> bytes:
 
 
 class _Decoder:
-    """One payload: counts what it reads."""
+    """Decodes one payload and enforces the limits on fields and nesting."""
 
     def __init__(self, schema: Schema, fields_max: int) -> None:
         self._schema = schema
@@ -141,32 +141,32 @@ class _Decoder:
         name = kind.__name__
         if depth > DEPTH_MAX:
             raise Malformed(name, found=f"messages {depth} deep", expected=f"at most {DEPTH_MAX}")
-        made = kind()
-        known = self._schema[kind]
-        chosen = ""  # of a oneof: the last one counts
+        result = kind()
+        fields_by_number = self._schema[kind]
+        chosen = ""  # the oneof field set so far; the last one wins
         for number, wire, raw in _fields(name, data):
             self._count(name)
-            field = known.get(number)
+            field = fields_by_number.get(number)
             if field is None:
                 continue
             if wire is not field.kind.wire:
-                where = f"{name}.{field.name}"
+                context = f"{name}.{field.name}"
                 if field.is_repeated and field.kind is Kind.UINT32 and isinstance(raw, bytes):
-                    for packed in _packed(where, raw):
+                    for packed in _packed(context, raw):
                         self._count(name)
-                        getattr(made, field.name).append(packed & _UINT32)
+                        getattr(result, field.name).append(packed & _UINT32)
                     continue
-                raise Malformed(where, found=f"wire type {wire.name}", expected=field.kind.wire.name)
+                raise Malformed(context, found=f"wire type {wire.name}", expected=field.kind.wire.name)
             value = self._value(name, field, raw, depth=depth)
             if field.is_repeated:
-                getattr(made, field.name).append(value)
+                getattr(result, field.name).append(value)
                 continue
             if field.is_oneof:
                 if chosen:
-                    setattr(made, chosen, None)
+                    setattr(result, chosen, None)
                 chosen = field.name
-            setattr(made, field.name, value)
-        return made
+            setattr(result, field.name, value)
+        return result
 
     def _count(self, name: str) -> None:
         self._fields += 1
@@ -192,42 +192,42 @@ class _Decoder:
         return raw
 
 
-def _fields(where: str, data: bytes) -> Iterator[tuple[int, Wire, int | bytes]]:
-    """(number, wire type, varint or bytes) of each field."""
+def _fields(context: str, data: bytes) -> Iterator[tuple[int, Wire, int | bytes]]:
+    """Yield (number, wire type, varint or bytes) for each field."""
     at, end = 0, len(data)
     while at < end:
-        head, at = _read_varint(where, data, at)
+        head, at = _read_varint(context, data, at)
         number, kind = head >> 3, head & 7
         if not 0 < number < 1 << 29:
-            raise Malformed(where, found=f"field number {number}", expected="1 to 2^29 - 1")
+            raise Malformed(context, found=f"field number {number}", expected="1 to 2^29 - 1")
         if kind == Wire.VARINT:
-            value, at = _read_varint(where, data, at)
+            value, at = _read_varint(context, data, at)
             yield number, Wire.VARINT, value
             continue
         if kind == Wire.LEN:
-            size, at = _read_varint(where, data, at)
+            size, at = _read_varint(context, data, at)
             wire = Wire.LEN
         elif kind == Wire.I64:
             size, wire = 8, Wire.I64
         elif kind == Wire.I32:
             size, wire = 4, Wire.I32
         else:
-            raise Malformed(where, found=f"wire type {kind}", expected="0, 1, 2 or 5")
+            raise Malformed(context, found=f"wire type {kind}", expected="0, 1, 2 or 5")
         if size > end - at:
-            raise Malformed(where, found=f"{end - at} bytes of field {number}", expected=f"{size}")
+            raise Malformed(context, found=f"{end - at} bytes of field {number}", expected=f"{size}")
         yield number, wire, data[at : at + size]
         at += size
 
 
-def _packed(where: str, data: bytes) -> Iterator[int]:
-    """A repeated number written as one field: a parser must take both forms."""
+def _packed(context: str, data: bytes) -> Iterator[int]:
+    """Yield the numbers of a packed repeated field. Parsers must accept both packed and unpacked forms."""
     at = 0
     while at < len(data):
-        number, at = _read_varint(where, data, at)
+        number, at = _read_varint(context, data, at)
         yield number
 
 
-def _read_varint(where: str, data: bytes, at: int) -> tuple[int, int]:
+def _read_varint(context: str, data: bytes, at: int) -> tuple[int, int]:
     number = shift = 0
     for position in range(at, min(len(data), at + _VARINT_BYTES_MAX)):
         byte = data[position]
@@ -236,7 +236,7 @@ def _read_varint(where: str, data: bytes, at: int) -> tuple[int, int]:
             return number & _UINT64, position + 1
         shift += 7
     found = "a number of more than 10 bytes" if len(data) - at >= _VARINT_BYTES_MAX else "half a number"
-    raise Malformed(where, found=found, expected="a varint of 1 to 10 bytes")
+    raise Malformed(context, found=found, expected="a varint of 1 to 10 bytes")
 
 
 _BYTES: Final = tuple(bytes((number,)) for number in range(256))

@@ -12,7 +12,7 @@ _RESERVED: Final = "+/#"
 
 
 class MessageType(enum.Enum):
-    """What a message is (§4.1.3)."""
+    """The message type element of a Sparkplug topic (§4.1.3)."""
 
     NBIRTH = "NBIRTH"
     NDEATH = "NDEATH"
@@ -31,20 +31,20 @@ class Address(msgspec.Struct, frozen=True):
     node: str
 
     def topic(self, kind: MessageType, device: str = "") -> str:
-        """Where messages of a kind go, or come from."""
+        """Return the topic for a message type and an optional device."""
         end = f"/{device}" if device else ""
         return f"{NAMESPACE}/{self.group}/{kind.value}/{self.node}{end}"
 
 
 def state_topic(host: str) -> str:
-    """Where a host application says whether it is online."""
+    """Return the topic on which a host application publishes its online state."""
     return f"{NAMESPACE}/STATE/{host}"
 
 
 def name_fault(name: str) -> str:
-    """What is wrong with an identifier of a group, node, device or host: "" for nothing.
+    """Return why a group, node, device or host ID is invalid, or "" if it is valid.
 
-    tck-id-intro-group-id-chars, and the like for the others.
+    See tck-id-intro-group-id-chars and its equivalents for the other IDs.
     """
     if not name:
         return "no character, expected at least one"
