@@ -1,4 +1,4 @@
-"""What users write of alarms: `alarm` of a tag or a device."""
+"""Configuration models for the `alarm` key of a tag or a device."""
 
 from __future__ import annotations
 
@@ -24,7 +24,9 @@ _ABOVE: Final = ("high", "high_high")
 
 
 class _OrNumber(msgspec.Struct, frozen=True):
-    """`Annotated[AlarmLimit, _OrNumber()]`: a number alone stands for `{limit: …}`."""
+    """Annotation that accepts a bare number as shorthand for `{limit: …}`: `Annotated[AlarmLimit,
+    _OrNumber()]`.
+    """
 
     def __get_pydantic_core_schema__(self, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
         def parse(value: object) -> object:
@@ -43,7 +45,7 @@ class _OrNumber(msgspec.Struct, frozen=True):
 
 
 class AlarmCondition(Model):
-    """What one condition can say otherwise than the alarm."""
+    """Settings that a single condition can override in its alarm."""
 
     priority: Priority | None = Field(None, description="Default: that of the alarm.")
     text: Text = Field("", description="Default: that of the alarm.")
@@ -57,13 +59,13 @@ class AlarmCondition(Model):
 
 
 class AlarmLimit(AlarmCondition):
-    """A limit with a priority or a text of its own. Its short form is only the number."""
+    """An alarm limit with its own priority or text. The short form is just the number."""
 
     limit: float = Field(description="The limit, in the tag's unit.")
 
 
 class AlarmRate(AlarmCondition):
-    """How much a value may change in some time."""
+    """A rate-of-change limit: the largest allowed change within a period."""
 
     limit: float = Field(gt=0, description="Largest change, up or down, in the tag's unit.")
     over_ns: Annotated[int, Duration("1s", "1d")] = Field(
@@ -78,7 +80,7 @@ def _rate(value: object) -> object:
 
 
 def _states(value: object) -> object:
-    if isinstance(value, list) and value and all(isinstance(one, bool | int | str) for one in value):
+    if isinstance(value, list) and value and all(isinstance(item, bool | int | str) for item in value):
         return tuple(value)
     if isinstance(value, bool | int | str):
         return (value,)
@@ -117,7 +119,7 @@ class _Alarm(Model):
 
 
 class DeviceAlarm(_Alarm):
-    """`alarm` of a device."""
+    """The `alarm` settings of a device."""
 
     def problems(self) -> Iterable[Problem]:
         if self.silent_ns is None:
@@ -125,7 +127,7 @@ class DeviceAlarm(_Alarm):
 
 
 class TagAlarm(_Alarm):
-    """`alarm` of a tag."""
+    """The `alarm` settings of a tag."""
 
     high_high: Annotated[AlarmLimit, _OrNumber()] | None = Field(
         None, description="An alarm above this number; or `{limit: 95, priority: urgent, text: …}`."
@@ -165,16 +167,16 @@ class TagAlarm(_Alarm):
     )
 
     def limits(self) -> Iterator[tuple[str, AlarmLimit]]:
-        """Those that are written, in rising order."""
+        """Yield the name and settings of each configured limit, in ascending order."""
         for name in LIMITS:
-            one: AlarmLimit | None = getattr(self, name)
-            if one is not None:
-                yield name, one
+            limit: AlarmLimit | None = getattr(self, name)
+            if limit is not None:
+                yield name, limit
 
     def conditions(self) -> Iterator[tuple[str, Priority]]:
-        """Name and priority of each of its alarms."""
-        for name, one in self.limits():
-            yield name, one.priority or self.priority
+        """Yield the name and priority of each configured alarm condition."""
+        for name, limit in self.limits():
+            yield name, limit.priority or self.priority
         if self.rate is not None:
             yield "rate", self.rate.priority or self.priority
         if self.when is not None:
@@ -190,7 +192,7 @@ class TagAlarm(_Alarm):
         labels: Iterable[str],
         flags: Iterable[str],
     ) -> Iterator[Problem]:
-        """What is wrong with it at a tag of this type; paths begin at `alarm`."""
+        """Validate the alarm for a tag of the given type. Problem paths are relative to `alarm`."""
         limits = list(self.limits())
         if not limits and self.rate is None and self.when is None and self.silent_ns is None:
             yield Problem((), "an alarm without a condition", "high, low, when … in it")
@@ -220,13 +222,13 @@ class TagAlarm(_Alarm):
             return
         size = deadband_of(self.deadband, value_range)
         low, high = value_range or (-float("inf"), float("inf"))
-        for name, one in limits:
+        for name, limit in limits:
             is_above = name in _ABOVE
-            clears = one.limit - size if is_above else one.limit + size
+            clears = limit.limit - size if is_above else limit.limit + size
             others = [other.limit for kind, other in limits if (kind in _ABOVE) is not is_above]
             bound = max([low, *others]) if is_above else min([high, *others])
             if size and (clears <= bound if is_above else clears >= bound):
-                found = f"a deadband of {size:g}, with which {name} {one.limit:g} clears at {clears:g}"
+                found = f"a deadband of {size:g}, with which {name} {limit.limit:g} clears at {clears:g}"
                 side = "above" if is_above else "below"
                 yield Problem(("deadband",), found, f"a smaller one: {name} must clear {side} {bound:g}")
                 return
@@ -240,21 +242,21 @@ class TagAlarm(_Alarm):
             expected = "high or low; with expr, result: bool makes it a state" if is_number else "another tag"
             yield Problem(path, f"when of a {value_type.value}", expected)
             return
-        for one in self.when or ():
-            if isinstance(one, str) and value_type is not ValueType.STRING:
+        for state in self.when or ():
+            if isinstance(state, str) and value_type is not ValueType.STRING:
                 names = [*labels, *flags]
-                if one not in names:
+                if state not in names:
                     yield Problem(
-                        path, shown(one), choice(one, names) if names else one_of(_plain(value_type))
+                        path, shown(state), choice(state, names) if names else one_of(_plain(value_type))
                     )
-            elif isinstance(one, bool) is not (value_type is ValueType.BOOL) or (
-                value_type is ValueType.STRING and not isinstance(one, str)
+            elif isinstance(state, bool) is not (value_type is ValueType.BOOL) or (
+                value_type is ValueType.STRING and not isinstance(state, str)
             ):
-                yield Problem(path, shown(one), one_of(_plain(value_type)))
+                yield Problem(path, shown(state), one_of(_plain(value_type)))
 
 
 def _plain(value_type: ValueType) -> list[str]:
-    """Examples of values, as they are written."""
+    """Return examples of valid values of a type, for error messages."""
     return {
         ValueType.BOOL: ["true", "false"],
         ValueType.INT: ["a whole number"],
@@ -263,7 +265,7 @@ def _plain(value_type: ValueType) -> list[str]:
 
 
 def deadband_of(deadband: Deadband, value_range: tuple[float, float] | None) -> float:
-    """In the tag's unit."""
+    """Return the deadband as an absolute value in the tag's unit."""
     if deadband.percent and value_range is not None:
         return (value_range[1] - value_range[0]) * deadband.percent / 100
     return deadband.absolute

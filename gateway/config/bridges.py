@@ -1,4 +1,6 @@
-"""The section `bridge`: values of one point go to another device's tag, or show on a server."""
+"""The `bridge` section, which forwards a point's values to another device's tag or
+exposes them on a server.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +39,7 @@ _WORDS: Final = {
     ValueType.BYTES: "bytes",
     ValueType.STRUCTURE: "an array or a structure",
 }
-_REMEDIES: Final = {  # (from, to) → what turns one into the other
+_REMEDIES: Final = {  # (source type, target type) → suggested conversion expression
     (ValueType.FLOAT, ValueType.INT): "expr: round(value)",
     (ValueType.BOOL, ValueType.INT): "expr: int(value)",
     (ValueType.BOOL, ValueType.FLOAT): "expr: float(value)",
@@ -76,7 +78,7 @@ Bad = Annotated[
 
 
 class BridgeSource(Model):
-    """What every bridge says."""
+    """Settings common to all bridges."""
 
     source: Text = Field(
         alias="from",
@@ -93,7 +95,7 @@ class BridgeSource(Model):
 
 
 class ServerBridge(BridgeSource):
-    """To a server link: an entry of `expose` in one line. `to` is read apart."""
+    """A bridge to a server link: shorthand for an `expose` entry. `to` is parsed separately."""
 
     result: Literal["float", "int", "bool", "string"] | None = Field(
         None, description="Type of the result of `expr`, for a server. Default: float."
@@ -152,12 +154,12 @@ class DeviceBridge(BridgeSource):
 
     @property
     def substitute(self) -> Value:
-        """What `bad: {value: …}` says; None for hold."""
+        """The substitute value from `bad: {value: …}`, or None for `hold`."""
         return self.bad["value"] if isinstance(self.bad, dict) else None
 
 
 class Bridges:
-    """Checks the section against links and devices."""
+    """Validates the `bridge` section against the links and devices."""
 
     def __init__(
         self,
@@ -169,17 +171,17 @@ class Bridges:
         is_written: Callable[[str], bool],
         faults: Collector,
     ) -> None:
-        """`is_written`: as for `Exposures`."""
+        """`is_written` returns whether a tag is declared in the files, even if it is invalid."""
         self._devices = devices
         self._links = links
         self._exposures = exposures
         self._calculated = calculated
         self._is_written = is_written
         self._faults = faults
-        self._written: dict[str, str] = {}  # target → its source
+        self._written: dict[str, str] = {}  # target point name → source point name
 
     def build(self, section: Node | None) -> tuple[tuple[BridgeRule, ...], tuple[ExposeRule, ...]]:
-        """The entries without a fault: those to devices, and those to servers."""
+        """Return the rules for the valid entries, as (bridges to devices, bridges to servers)."""
         to_devices: list[BridgeRule] = []
         to_servers: list[ExposeRule] = []
         if section is None or is_null(section):
@@ -196,27 +198,27 @@ class Bridges:
                 to_devices.extend(self._to_device(index, node))
         return tuple(to_devices), tuple(to_servers)
 
-    # To a server
+    # Bridges to servers
 
     def _to_server(self, index: int, node: Mapping) -> Iterator[ExposeRule]:
-        """As an entry of `expose` with one point, or one pattern."""
-        own = Mapping(node.place)
+        """Convert a bridge to a server into an `expose` rule with a single point or pattern."""
+        source_settings = Mapping(node.place)
         for key, child in node.items.items():
             if key != "to":
-                own.put(key, node.places[key], child)
-        model, found = validate(ServerBridge, own, plain(own), node.place)
-        for one in found:
-            self._faults.add(one)
+                source_settings.put(key, node.places[key], child)
+        model, errors = validate(ServerBridge, source_settings, plain(source_settings), node.place)
+        for error in errors:
+            self._faults.add(error)
         to = node.items["to"]
         assert isinstance(to, Mapping)
         point = to.items.get("point")
         link, slash, address = str(plain(point)).partition("/") if point is not None else ("", "", "")
         if point is None or not slash or not address:
-            place = node.places["to"] if point is None else point.place
-            what = "no 'point'" if point is None else shown(plain(point))
-            self._faults.add((place, what, "point: LINK/ADDRESS, such as 'hmi/hr:10'"))
+            position = node.places["to"] if point is None else point.place
+            problem = "no 'point'" if point is None else shown(plain(point))
+            self._faults.add((position, problem, "point: LINK/ADDRESS, such as 'hmi/hr:10'"))
             return
-        if model is None or found:
+        if model is None or errors:
             return
         server = self._links.specs.get(link)
         if self._links.has_faults(link):
@@ -248,33 +250,37 @@ class Bridges:
         if rule is not None:
             yield rule
 
-    # To a device
+    # Bridges to devices
 
     def _to_device(self, index: int, node: Mapping) -> Iterator[BridgeRule]:
-        model, found = validate(DeviceBridge, node, plain(node), node.place)
-        for one in found:
-            self._faults.add(one)
-        if model is None or found:
+        model, errors = validate(DeviceBridge, node, plain(node), node.place)
+        for error in errors:
+            self._faults.add(error)
+        if model is None or errors:
             return
-        where = locate(node, ("from",), node.place)
+        position = locate(node, ("from",), node.place)
         path: tuple[PathPart, ...] = ("bridge", index)
         device, slash, tag = model.source.partition("/")
         if not slash or not tag or "/" in tag:
             expected = "device/tag, or a pattern such as 'pump-*/speed'"
-            self._faults.add((where, shown(model.source), expected))
+            self._faults.add((position, shown(model.source), expected))
             return
-        asked = model.source.count("*")
+        wildcard_count = model.source.count("*")
         for key, text in (("to", model.to), ("quality", model.quality or "")):
-            if text.count("*") > asked:
+            if text.count("*") > wildcard_count:
                 found_text = f"{shown(text)} with more * than {shown(model.source)}"
-                self._faults.add((locate(node, (key,), where), found_text, "a * for each in from, or fewer"))
+                self._faults.add(
+                    (locate(node, (key,), position), found_text, "a * for each in from, or fewer")
+                )
                 return
         matched = list(self._matching(model.source))
         if not matched and not self._is_written(model.source):
-            known = [one.point.name for spec in self._devices.values() for one in spec.tags.values()]
-            hint = did_you_mean(model.source, known)
+            candidates = [
+                tag_spec.point.name for spec in self._devices.values() for tag_spec in spec.tags.values()
+            ]
+            hint = did_you_mean(model.source, candidates)
             found_text = f"{shown(model.source)}, which no tag matches"
-            self._faults.unmatched((where, found_text, f"device/tag of a tag{hint}"), device=device)
+            self._faults.unmatched((position, found_text, f"device/tag of a tag{hint}"), device=device)
         points: list[BridgedPoint] = []
         for source, texts in matched:
             target = self._target(node, "to", _filled(model.to, texts), source)
@@ -283,24 +289,26 @@ class Bridges:
                 quality = self._target(node, "quality", _filled(model.quality, texts), source)
             if target is None or (quality is None and model.quality is not None):
                 continue
-            fault = _misfit(model, source, target, quality)
-            if fault is not None:
-                self._faults.add((locate(node, fault.path, where), fault.found, fault.expected))
+            mismatch = _misfit(model, source, target, quality)
+            if mismatch is not None:
+                self._faults.add((locate(node, mismatch.path, position), mismatch.found, mismatch.expected))
                 continue
-            shown_there = self._shown(source, model, target, path)
-            points.append(BridgedPoint(source=shown_there, target=target, quality=quality))
+            source_point = self._shown(source, model, target, path)
+            points.append(BridgedPoint(source=source_point, target=target, quality=quality))
         yield BridgeRule(index=index, model=model, points=tuple(points), path=path)
 
     def _matching(self, pattern: str) -> Iterator[tuple[Point, tuple[str, ...]]]:
-        """Points, each with the texts that the `*` stand for."""
-        wanted = re.compile("([^/]*)".join(re.escape(part) for part in pattern.split("*")))
+        """Yield each point that matches the pattern, with the substrings matched by the `*` wildcards."""
+        regex = re.compile("([^/]*)".join(re.escape(part) for part in pattern.split("*")))
         for spec in self._devices.values():
             for tag in spec.tags.values():
-                if (match := wanted.fullmatch(tag.point.name)) is not None:
+                if (match := regex.fullmatch(tag.point.name)) is not None:
                     yield tag.point, match.groups()
 
     def _shown(self, source: Point, model: DeviceBridge, target: Point, path: tuple[PathPart, ...]) -> Point:
-        """The point itself, or the one that is calculated from it."""
+        """Return the source point, or a point calculated from it if the bridge has an
+        `expr` or a deadband.
+        """
         if model.expr is None and not model.deadband:
             return source
         kind = target.type if model.expr is not None else source.type
@@ -309,44 +317,52 @@ class Bridges:
         )
 
     def _target(self, node: Mapping, key: str, name: str, source: Point) -> Point | None:
-        """The tag that is written, where it can be."""
-        where = locate(node, (key,), node.place)
+        """Return the target point, or report an error and return None if the bridge cannot write to it."""
+        position = locate(node, (key,), node.place)
         device, _, tag = name.partition("/")
         spec = self._devices.get(device)
         if spec is not None and tag in spec.tags:
             point = spec.tags[tag].point
             if not point.writable:
-                self._faults.add((where, f"{name}, which is read-only", "a tag with write:"))
+                self._faults.add((position, f"{name}, which is read-only", "a tag with write:"))
             elif name in self._written:
                 found = f"{name}, where {self._written[name]} goes already"
-                self._faults.add((where, found, "one bridge for each target"))
+                self._faults.add((position, found, "one bridge for each target"))
             else:
                 self._written[name] = source.name
                 return point
         elif device in self._links.specs and self._links.specs[device].is_server:
             found = f"{shown(name)}, which is on a server"
-            self._faults.add((where, found, f"to: {{point: {name!r}, …}}"))
+            self._faults.add((position, found, f"to: {{point: {name!r}, …}}"))
         elif not self._is_written(name):
-            near = [(device, one) for one in spec.tags] if spec else [(one, tag) for one in self._devices]
-            known = ["/".join(names) for names in near]
-            expected = f"a tag that is there{did_you_mean(name, known)}"
-            self._faults.unmatched((where, f"no tag {shown(name)}", expected), device=device)
+            near = (
+                [(device, candidate) for candidate in spec.tags]
+                if spec
+                else [(candidate, tag) for candidate in self._devices]
+            )
+            candidates = ["/".join(names) for names in near]
+            expected = f"a tag that is there{did_you_mean(name, candidates)}"
+            self._faults.unmatched((position, f"no tag {shown(name)}", expected), device=device)
         return None
 
 
 def _misfit(model: DeviceBridge, source: Point, target: Point, quality: Point | None) -> Problem | None:
-    """What of the values does not go together."""
-    given, wanted = source.type, target.type
-    if model.expr is None and given is not wanted and (given, wanted) != (ValueType.INT, ValueType.FLOAT):
-        remedy = _REMEDIES.get((given, wanted), f"a point that is {_WORDS[wanted]}")
-        found = f"{source.name}, {_WORDS[given]}, for {target.name}, {_WORDS[wanted]}"
+    """Return the first type mismatch between the source, the target and the bridge settings, or None."""
+    source_type, target_type = source.type, target.type
+    if (
+        model.expr is None
+        and source_type is not target_type
+        and (source_type, target_type) != (ValueType.INT, ValueType.FLOAT)
+    ):
+        remedy = _REMEDIES.get((source_type, target_type), f"a point that is {_WORDS[target_type]}")
+        found = f"{source.name}, {_WORDS[source_type]}, for {target.name}, {_WORDS[target_type]}"
         return Problem(("to",), found, remedy)
-    if model.deadband and wanted not in NUMBER_TYPES:
+    if model.deadband and target_type not in NUMBER_TYPES:
         return Problem(
-            ("deadband",), f"deadband for {_WORDS[wanted]}", "no deadband, as only numbers have one"
+            ("deadband",), f"deadband for {_WORDS[target_type]}", "no deadband, as only numbers have one"
         )
-    if not _is_value(model.substitute, wanted):
-        return Problem(("bad", "value"), f"{shown(model.substitute)} for {target.name}", _WORDS[wanted])
+    if not _is_value(model.substitute, target_type):
+        return Problem(("bad", "value"), f"{shown(model.substitute)} for {target.name}", _WORDS[target_type])
     if quality is not None and quality.type not in {ValueType.BOOL, *NUMBER_TYPES}:
         found = f"{quality.name}, {_WORDS[quality.type]}, for the quality"
         return Problem(("quality",), found, "a tag for numbers, or for true or false")
@@ -360,10 +376,10 @@ def _is_value(value: Value, kind: ValueType) -> bool:
 
 
 def _filled(text: str, texts: tuple[str, ...]) -> str:
-    """The pattern with what its `*` stand for, in their order."""
+    """Replace the `*` wildcards in a pattern with `texts`, in order."""
     parts = text.split("*")
     return "".join(
-        part + (texts[place] if place < len(parts) - 1 else "") for place, part in enumerate(parts)
+        part + (texts[index] if index < len(parts) - 1 else "") for index, part in enumerate(parts)
     )
 
 

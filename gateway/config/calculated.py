@@ -1,4 +1,4 @@
-"""Points that only a server or a bridge has: what an `expr` there makes of a tag."""
+"""Internal points that are calculated from a tag by the `expr` of a server entry or a bridge."""
 
 from __future__ import annotations
 
@@ -16,17 +16,20 @@ from gateway.core.point import INNER, Point, ValueType
 
 
 class CalculatedTag(VirtualTag):
-    """Nobody writes it: it is made of an `expr` where a tag shows elsewhere."""
+    """Internal tag generated from the `expr` of an `expose` entry or a bridge. Users do not configure it."""
 
     source: Text = Field(description="The tag, as device/tag, that `value` stands for.")
 
 
 class MomentTag(CalculatedTag):
-    """Nobody writes it: what stands in a function over time, as it is at each moment. `source` is its tag."""
+    """Internal tag for the instantaneous value of the argument of a time-based function.
+
+    `source` is the tag that uses the function.
+    """
 
 
 class TallyTag(Tag):
-    """Nobody writes it: what a counter has counted since clients of a server cleared it."""
+    """Internal tag for a counter's increase since a server's clients last reset it."""
 
     source: Text = Field(description="The counter, as device/tag.")
 
@@ -35,50 +38,57 @@ class TallyTag(Tag):
 
 
 class Calculated:
-    """They are calculated as virtual tags are; no rule of `publish`, `commands` or `history` matches them."""
+    """Registry of internal calculated points.
+
+    They are evaluated like virtual tags. No `publish`, `commands` or `history` rule matches them.
+    """
 
     def __init__(self, devices: Mapping[str, DeviceSpec]) -> None:
         self._devices: Final = devices
-        self.devices: Final[dict[str, DeviceSpec]] = {}  # by name, each with its tags
-        self._tags: Final[dict[str, dict[str, TagSpec]]] = {}  # the same, by device
+        self.devices: Final[dict[str, DeviceSpec]] = {}  # internal devices by name, each with its tags
+        self._tags: Final[dict[str, dict[str, TagSpec]]] = {}  # tags of the internal devices, by device name
 
     def point(
         self, source: Point, expr: str, *, result: str | None, deadband: float, path: tuple[PathPart, ...]
     ) -> Point:
-        """The point for an expression over `source`. `path` leads to where `expr` is written.
+        """Return the point for an expression over `source`. `path` is the field path of the `expr`.
 
-        Its name says what it is, so that what waits for a server's clients keeps its meaning over a reload.
+        The point's name is derived from its definition, so that data queued for a server's clients keeps its
+        meaning after a reload.
         """
         device, tags = self._device(f"{INNER}{source.device}", path)
         tag = f"{source.tag} = {expr}" + (f" as {result}" if result not in {None, "float"} else "")
         tag += f" (by {deadband:g})" if deadband else ""
         if tag not in tags:
-            made = CalculatedTag.model_validate(
+            model = CalculatedTag.model_validate(
                 {"expr": expr, "result": result, "source": source.name, "deadband": deadband}
             )
             point = Point(
                 device=device,
                 tag=tag,
-                type=made.point_type(),
+                type=model.point_type(),
                 writable=source.writable,
                 deadband=deadband,
                 priority=source.priority,
             )
-            tags[tag] = TagSpec(name=tag, model=made, point=point, written=path)
+            tags[tag] = TagSpec(name=tag, model=model, point=point, written=path)
         return tags[tag].point
 
     def moment(
         self, of: Point, expr: str, *, result: str | None, path: tuple[PathPart, ...], name: str = ""
     ) -> None:
-        """The point for what stands in the tag over time `of`; with its name, unless there is another."""
+        """Add the point for the argument of a time-based function in the tag `of`.
+
+        `name` defaults to that tag's name.
+        """
         name = name or of.tag
         device, tags = self._device(f"{INNER}{of.device}", path)
-        made = MomentTag.model_validate({"expr": expr, "result": result, "source": of.name})
-        point = Point(device=device, tag=name, type=made.point_type())
-        tags[name] = TagSpec(name=name, model=made, point=point, written=path)
+        model = MomentTag.model_validate({"expr": expr, "result": result, "source": of.name})
+        point = Point(device=device, tag=name, type=model.point_type())
+        tags[name] = TagSpec(name=name, model=model, point=point, written=path)
 
     def tally(self, source: Point, server: str, path: tuple[PathPart, ...]) -> Point:
-        """The point for what a counter has counted since clients of a server cleared it."""
+        """Return the point for a counter's increase since the server's clients last reset it."""
         device, tags = self._device(f"{INNER}{source.device.removeprefix(INNER)}", path)
         tag = f"{source.tag} since {server} cleared it"
         if tag not in tags:
@@ -88,7 +98,9 @@ class Calculated:
         return tags[tag].point
 
     def _device(self, name: str, path: tuple[PathPart, ...]) -> tuple[str, dict[str, TagSpec]]:
-        """Its name and its tags, to which more may be added."""
+        """Return the name and the mutable tag dictionary of an internal device, creating the device if
+        necessary.
+        """
         if name not in self.devices:
             tags = self._tags[name] = {}
             model = VirtualDevice.model_validate({})

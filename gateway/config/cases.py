@@ -1,6 +1,7 @@
-"""Cases of a site: what devices have and the messages it makes, or a message and what a device is given.
+"""Test cases for a site: device data and the expected messages, or an incoming message and the expected
+writes.
 
-They stand in `cases/*.yaml` beside the configuration; a running gateway does not read them.
+They are stored in `cases/*.yaml` next to the configuration. A running gateway does not read them.
 """
 
 from __future__ import annotations
@@ -22,14 +23,14 @@ from gateway.config.values import fault
 from gateway.core.errors import ConfigError, Problem
 
 DIRECTORY: Final = "cases"
-"""Of a site, beside its gateway.yaml."""
+"""Directory of a site's test cases, next to its gateway.yaml."""
 
 Scan = dict[str, Expected | dict[str | int, Given]]
-"""`device/tag` → what its driver gives, or device → address → what it has there."""
+"""Input of one scan: `device/tag` → value from the driver, or device → address → raw data."""
 
 
 class MessageOf(Model):
-    """A message: of a topic, with a payload."""
+    """A message with a topic and a payload."""
 
     topic: str = Field(min_length=1, description="Its topic.")
     payload: Any = Field(description="A text as it is sent, or what it says: an object, a list, a number …")
@@ -38,34 +39,34 @@ class MessageOf(Model):
 def _scan(value: object) -> Scan:
     if not isinstance(value, dict) or not value:
         raise fault(shown(value), "device/tag: VALUE, or a device with what it has: {address: bytes}")
-    found: Scan = {}
-    for key, one in value.items():
+    scan: Scan = {}
+    for key, entry in value.items():
         if not isinstance(key, str):
             raise fault(shown(key), "a device, or device/tag")
         if "/" in key:
-            found[key] = expected_value(one)
-        elif isinstance(one, dict) and one:
-            found[key] = {address: given_data(data) for address, data in one.items()}
+            scan[key] = expected_value(entry)
+        elif isinstance(entry, dict) and entry:
+            scan[key] = {address: given_data(data) for address, data in entry.items()}
         else:
-            raise fault(f"{key}: {shown(one)}", f"{key}: {{address: bytes}}, or {key}/TAG: VALUE")
-    return found
+            raise fault(f"{key}: {shown(entry)}", f"{key}: {{address: bytes}}, or {key}/TAG: VALUE")
+    return scan
 
 
 def _scans(value: object) -> list[Scan]:
-    return [_scan(one) for one in value] if isinstance(value, list) else [_scan(value)]
+    return [_scan(item) for item in value] if isinstance(value, list) else [_scan(value)]
 
 
 def messages_of(value: object) -> list[MessageOf]:
-    """Messages as people write them: topic → payload, or a list."""
+    """Parse messages from a mapping of topic → payload, or from a list."""
     if isinstance(value, dict):
         return [MessageOf(topic=str(topic), payload=payload) for topic, payload in value.items()]
     if isinstance(value, list):
-        return [MessageOf.model_validate(one) for one in value]
+        return [MessageOf.model_validate(item) for item in value]
     raise fault(shown(value), "topic: PAYLOAD, or a list of {topic, payload}")
 
 
 class SiteCase(Model):
-    """What a configuration does, by example."""
+    """A test case for a site's configuration."""
 
     name: str = Field(min_length=1, max_length=256, description="What the case shows.")
     uplink: Name | None = Field(None, description="Only messages of this uplink count. Default: of all.")
@@ -102,41 +103,41 @@ class SiteCase(Model):
 
 
 class CaseFile(msgspec.Struct, frozen=True):
-    """One file of cases, read."""
+    """A parsed file of test cases."""
 
     path: Path
     cases: tuple[tuple[SiteCase, FilePosition], ...]
 
 
 def case_files(directory: Path) -> list[Path]:
-    """Of the site in a directory, by name."""
+    """Return the test case files of the site in `directory`, sorted by name."""
     return sorted((directory / DIRECTORY).glob("*.yaml"))
 
 
 def load_cases(path: Path) -> CaseFile:
-    """The cases in a file. Raises `ConfigError` with every fault."""
-    faults = Collector()
-    cases = tuple(_read(path, faults))
-    if faults:
-        raise ConfigError("\n".join(faults.errors()))
+    """Load the test cases from a file. Raise `ConfigError` listing all errors if it is invalid."""
+    errors = Collector()
+    cases = tuple(_read(path, errors))
+    if errors:
+        raise ConfigError("\n".join(errors.errors()))
     return CaseFile(path, cases)
 
 
-def _read(path: Path, faults: Collector) -> Iterable[tuple[SiteCase, FilePosition]]:
-    node = read_sections(path, ("cases",), faults, what="a file of cases")
+def _read(path: Path, errors: Collector) -> Iterable[tuple[SiteCase, FilePosition]]:
+    node = read_sections(path, ("cases",), errors, what="a file of cases")
     if node is None:
         return
     cases = node.items.get("cases")
     if not isinstance(cases, List):
-        place = node.place if cases is None else cases.place
-        faults.add((place, "no list of cases", "cases: [{name: …}, …]"))
+        position = node.place if cases is None else cases.place
+        errors.add((position, "no list of cases", "cases: [{name: …}, …]"))
         return
     for item in cases.items:
         if is_null(item):
-            faults.add((item.place, "nothing", "a case (- name: …)"))
+            errors.add((item.place, "nothing", "a case (- name: …)"))
             continue
-        case, found = validate(SiteCase, item, plain(item), item.place)
-        for one in found:
-            faults.add(one)
-        if case is not None and not found:
+        case, case_errors = validate(SiteCase, item, plain(item), item.place)
+        for error in case_errors:
+            errors.add(error)
+        if case is not None and not case_errors:
             yield case, item.place

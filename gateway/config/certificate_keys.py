@@ -1,4 +1,6 @@
-"""The keys `ca`, `cert` and `key_file`, whichever section has them: their files, and which go together."""
+"""Helpers for the keys `ca`, `cert` and `key_file` in any section: list their files and validate their
+combination.
+"""
 
 from __future__ import annotations
 
@@ -20,33 +22,33 @@ class KeyPair(Protocol):
 
 
 class CertificateKeys(KeyPair, Protocol):
-    """A section that may also name the certificates that verify the other end."""
+    """A section that may also name the CA certificates used to verify the peer."""
 
     @property
     def ca(self) -> str | None: ...
 
 
 def certificate_files(section: CertificateKeys) -> tuple[str, ...]:
-    """Those that it names."""
+    """Return the certificate and key files that the section names."""
     return tuple(file for file in (section.ca, section.cert, section.key_file) if file is not None)
 
 
 def pair_problems(section: KeyPair) -> Iterator[Problem]:
-    """A certificate needs its key, and a key its certificate."""
+    """Yield a problem if only one of `cert` and `key_file` is set."""
     if (section.cert is None) != (section.key_file is None):
         key, other = ("cert", "key_file") if section.key_file is None else ("key_file", "cert")
         yield Problem((key,), f"{key} without {other}", "both or none of them")
 
 
 def server_problems(section: CertificateKeys) -> Iterator[Problem]:
-    """A server with TLS needs all three."""
+    """Yield a problem for each of `ca`, `cert` and `key_file` that is missing. A TLS server needs all three."""
     for key in CERTIFICATE_KEYS:
         if getattr(section, key) is None:
             yield Problem((), f"no '{key}'", f"{key}: both sides show certificates")
 
 
 def all_or_none_problems(section: CertificateKeys) -> Iterator[Problem]:
-    """Where one of them turns TLS on, it needs the other two."""
+    """Yield a problem for each missing key if only some of `ca`, `cert` and `key_file` are set."""
     if certificate_files(section):
         for key in CERTIFICATE_KEYS:
             if getattr(section, key) is None:

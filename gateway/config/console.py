@@ -1,4 +1,4 @@
-"""What users write of `console`: where its pages are, and how people come in."""
+"""Configuration models for the `console` section: listen address and user authentication."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from gateway.core.errors import Problem
 
 
 class ConsoleProxy(Model):
-    """A proxy in front of the console that has asked people who they are."""
+    """A reverse proxy in front of the console that authenticates users."""
 
     addresses: list[Text] = Field(
         min_length=1,
@@ -30,15 +30,17 @@ class ConsoleProxy(Model):
     )
 
     def problems(self) -> Iterable[Problem]:
-        for number, one in enumerate(self.addresses):
+        for number, address in enumerate(self.addresses):
             try:
-                ipaddress.ip_network(one)
+                ipaddress.ip_network(address)
             except ValueError:
-                yield Problem(("addresses", number), one, "an IP address, or a network such as 10.0.0.0/28")
+                yield Problem(
+                    ("addresses", number), address, "an IP address, or a network such as 10.0.0.0/28"
+                )
 
 
 class ConsoleOpenId(Model):
-    """Where people log in instead: a provider of OpenID Connect."""
+    """An OpenID Connect provider through which users log in."""
 
     issuer: Annotated[Text, SecretInUrl()] = Field(
         description="The provider's issuer URL, exactly as in its tokens: "
@@ -113,8 +115,9 @@ class ConsoleSection(Model):
     proxy: ConsoleProxy | None = Field(None, description="A proxy that authenticates users.")
 
     def problems(self) -> Iterable[Problem]:
-        for key, one in (("openid", self.openid), ("proxy", self.proxy)):
-            if one is not None:
+        for key, section in (("openid", self.openid), ("proxy", self.proxy)):
+            if section is not None:
                 yield from (
-                    Problem((key, *fault.path), fault.found, fault.expected) for fault in one.problems()
+                    Problem((key, *problem.path), problem.found, problem.expected)
+                    for problem in section.problems()
                 )

@@ -1,11 +1,12 @@
-"""Secrets that systemd hands to a service: `credential:NAME` wherever a configuration names a file.
+"""Resolves systemd credentials: `credential:NAME` is accepted wherever the configuration names a file.
 
-Under systemd NAME is looked for in `$CREDENTIALS_DIRECTORY`: as it is (`LoadCredential=NAME:…`), then as
-`gateway_NAME`, which is what `LoadCredential=gateway:DIR/credentials` of our unit makes of a file NAME in
-that folder. Without systemd it is that file itself, so that `gateway check` sees what the service will see.
-For the service's own configuration, a command also sees what systemd has loaded by name for the running
-service, such as `LoadCredentialEncrypted=`.
-Where there is none, it is the secret that somebody set over the console, which lies in the gateway's state.
+Under systemd, NAME is looked up in `$CREDENTIALS_DIRECTORY`, first unchanged (`LoadCredential=NAME:…`), then
+as `gateway_NAME`. The latter is the name that `LoadCredential=gateway:DIR/credentials` in the gateway's unit
+gives to a file NAME in that folder. Without systemd, that file is read directly, so that `gateway check` sees
+the same secrets as the service. For the service's own configuration, a command also sees credentials that
+systemd has loaded by name for the running service, for example with `LoadCredentialEncrypted=`.
+
+The fallback is a secret set in the console, which is stored in the gateway's state directory.
 """
 
 from __future__ import annotations
@@ -17,9 +18,10 @@ from pathlib import Path
 from typing import Final
 
 SCHEME: Final = "credential:"
-FOLDER: Final = "credentials"  # beside gateway.yaml
+FOLDER: Final = "credentials"  # next to gateway.yaml
 PREFIX: Final = "gateway_"
-SERVICE_CREDENTIALS: Final = Path("/run/credentials/edge-gateway.service")  # while the service runs
+# exists only while the service is running
+SERVICE_CREDENTIALS: Final = Path("/run/credentials/edge-gateway.service")
 SERVICE_UNITS: Final = (  # systemd uses the first that exists
     Path("/etc/systemd/system/edge-gateway.service"),
     Path("/usr/lib/systemd/system/edge-gateway.service"),
@@ -28,7 +30,7 @@ _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,200}", re.ASCII)
 
 
 def credential_name(value: str) -> str | None:
-    """`credential:NAME` → NAME, "" where that is no name; None where it is the path of a file."""
+    """Return NAME from `credential:NAME`, "" if the name is invalid, or None if the value is a file path."""
     if not value.startswith(SCHEME):
         return None
     name = value.removeprefix(SCHEME)
@@ -38,18 +40,22 @@ def credential_name(value: str) -> str | None:
 def credential_path(
     name: str, directory: Path, environ: Mapping[str, str] = os.environ, *, own: Path | None = None
 ) -> Path:
-    """The file of a credential, which may be missing; `directory` is where gateway.yaml is.
+    """Return the path of a credential's file, which may not exist.
 
-    `own`: the folder of secrets that were set over the console.
+    `directory` contains gateway.yaml. `own` is the folder of secrets that were set in the console.
     """
-    given = environ.get("CREDENTIALS_DIRECTORY")
-    places = [Path(given) / name, Path(given) / f"{PREFIX}{name}"] if given else [directory / FOLDER / name]
-    if not given and os.access(SERVICE_CREDENTIALS / name, os.F_OK) and _is_of_service(directory):
+    credentials_dir = environ.get("CREDENTIALS_DIRECTORY")
+    candidates = (
+        [Path(credentials_dir) / name, Path(credentials_dir) / f"{PREFIX}{name}"]
+        if credentials_dir
+        else [directory / FOLDER / name]
+    )
+    if not credentials_dir and os.access(SERVICE_CREDENTIALS / name, os.F_OK) and _is_of_service(directory):
         return SERVICE_CREDENTIALS / name
-    found = next((place for place in places if os.access(place, os.F_OK)), None)
-    if found is None and own is not None and os.access(own / name, os.F_OK):
+    existing = next((candidate for candidate in candidates if os.access(candidate, os.F_OK)), None)
+    if existing is None and own is not None and os.access(own / name, os.F_OK):
         return own / name
-    return found or places[-1]
+    return existing or candidates[-1]
 
 
 def _is_of_service(directory: Path) -> bool:
@@ -64,12 +70,12 @@ def _is_of_service(directory: Path) -> bool:
 
 
 def is_credential_name(name: str) -> bool:
-    """Whether a secret can be called so."""
+    """Return whether `name` is a valid credential name."""
     return _NAME.fullmatch(name) is not None
 
 
 def where_it_comes_from(name: str, directory: Path, environ: Mapping[str, str] = os.environ) -> str:
-    """What to do about a credential that is missing."""
+    """Return a hint on how to provide a missing credential."""
     file = directory / FOLDER / name
     if environ.get("CREDENTIALS_DIRECTORY"):
         return f"a credential: set it in the console, or put it into {file} and restart the service"

@@ -1,4 +1,4 @@
-"""The tags of a device. What devices of a template have in common is there once for all of them."""
+"""Tag collections of devices. Devices that use the same template share one copy of their common tags."""
 
 from __future__ import annotations
 
@@ -15,27 +15,27 @@ if TYPE_CHECKING:
 
 
 class TemplateTags:
-    """Tags as a template has them, by name: their points have no device yet."""
+    """The tags of a template, by name. Their points are not yet bound to a device."""
 
     __slots__ = ("_parts", "specs")
 
     def __init__(self, specs: dict[str, TagSpec]) -> None:
-        """`specs` may have tags among them that one device alone has: these name it."""
+        """`specs` may include device-specific tags, whose points already name the device."""
         self.specs: Final = specs
         self._parts: Final[dict[Callable[[Tag], bool], TemplateTags]] = {}
 
-    def part(self, is_wanted: Callable[[Tag], bool]) -> TemplateTags:
-        """Those whose model is wanted. It is worked out once for all devices."""
-        found = self._parts.get(is_wanted)
-        if found is None:
-            specs = {name: spec for name, spec in self.specs.items() if is_wanted(spec.model)}
-            found = self if len(specs) == len(self.specs) else TemplateTags(specs)
-            self._parts[is_wanted] = found
-        return found
+    def part(self, predicate: Callable[[Tag], bool]) -> TemplateTags:
+        """Return the tags whose model satisfies the predicate. The result is cached for all devices."""
+        subset = self._parts.get(predicate)
+        if subset is None:
+            specs = {name: spec for name, spec in self.specs.items() if predicate(spec.model)}
+            subset = self if len(specs) == len(self.specs) else TemplateTags(specs)
+            self._parts[predicate] = subset
+        return subset
 
 
 class DeviceTags(Mapping[str, "TagSpec"]):
-    """Those of one device of a template. Each is made when somebody asks for it. Never changed."""
+    """Immutable mapping of the tags of a device that uses a template. Each spec is created on access."""
 
     __slots__ = ("device", "of_template")
 
@@ -70,18 +70,18 @@ class DeviceTags(Mapping[str, "TagSpec"]):
 
 
 def declared_points(tags: Mapping[str, TagSpec]) -> Iterator[Point]:
-    """The points of a device; those of a template as it has them, without the device."""
+    """Return the points of a device. Points that come from a template have no device name."""
     specs = tags.of_template.specs if isinstance(tags, DeviceTags) else tags
     return (spec.point for spec in specs.values())
 
 
-def tags_with(tags: Mapping[str, TagSpec], is_wanted: Callable[[Tag], bool]) -> Mapping[str, TagSpec]:
-    """The tags of a device whose model is wanted; `tags` itself where all are.
+def tags_with(tags: Mapping[str, TagSpec], predicate: Callable[[Tag], bool]) -> Mapping[str, TagSpec]:
+    """Return the tags whose model satisfies the predicate, or `tags` itself if all do.
 
-    `is_wanted`: the same function each time, as what it said of a template is remembered.
+    Pass the same function object each time, because results are cached per template and function.
     """
     if isinstance(tags, DeviceTags):
-        part = tags.of_template.part(is_wanted)
+        part = tags.of_template.part(predicate)
         return tags if part is tags.of_template else DeviceTags(tags.device, part)
-    found = {name: spec for name, spec in tags.items() if is_wanted(spec.model)}
-    return tags if len(found) == len(tags) else found
+    subset = {name: spec for name, spec in tags.items() if predicate(spec.model)}
+    return tags if len(subset) == len(tags) else subset

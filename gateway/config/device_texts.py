@@ -1,7 +1,7 @@
-"""What the running configuration was made from, so that a reload reads only what is new.
+"""Records the source text of the running configuration, so that a reload parses only what has changed.
 
-A file with devices alone is not parsed again while its bytes are the same. Whoever wants to see the tags of
-such a device all the same, to name a line of them, gets them: they are parsed then.
+A file that contains only devices is not parsed again while its content is unchanged. Their tags are parsed
+lazily if they are needed, for example to report a line number.
 """
 
 from __future__ import annotations
@@ -22,35 +22,36 @@ TAGS: Final = "tags"
 
 
 class DeviceText(msgspec.Struct, frozen=True, gc=False):
-    """What a device says."""
+    """The recorded source text of one device."""
 
-    written: bytes  # digest of it as the file has it
-    entry: bytes  # its part of the configuration's version: arrays of tags written out, compressed
+    written: bytes  # digest of the device as written in the file
+    entry: bytes  # the device's part of the configuration version, with tag arrays expanded, compressed
 
 
 class DeviceFile(msgspec.Struct, frozen=True):
-    """A file that has devices alone: what it says but for their tags."""
+    """The cached outline of a file that contains only devices, without their tags."""
 
     digest: bytes
     root: Mapping
-    tags: tuple[tuple[Key, FilePosition, FilePosition], ...]  # device, and where its tags are: key and value
+    # device name, position of its `tags` key, position of the value
+    tags: tuple[tuple[Key, FilePosition, FilePosition], ...]
 
 
 class DeviceTexts(msgspec.Struct, frozen=True, kw_only=True):
-    """What the devices of a configuration were made from."""
+    """The source text from which the devices of a configuration were built."""
 
     devices: MappingOf[Key, DeviceText] = {}
-    templates: MappingOf[str, bytes] = {}  # digests of what they say
-    scans: frozenset[str] = frozenset()  # names of the classes that there are
+    templates: MappingOf[str, bytes] = {}  # template name → digest of its content
+    scans: frozenset[str] = frozenset()  # names of the defined scan classes
 
 
 class UnreadMapping(Mapping):
-    """A mapping that is read when somebody looks into it."""
+    """A mapping that is parsed on first access."""
 
     __slots__ = ("_read",)
 
-    def __init__(self, place: FilePosition, read: Callable[[], Mapping]) -> None:
-        self.place = place  # `items` and `places` are not there yet
+    def __init__(self, position: FilePosition, read: Callable[[], Mapping]) -> None:
+        self.place = position  # `items` and `places` are set on first access
         self._read = read
 
     def __getattr__(self, name: str) -> Any:
@@ -62,7 +63,7 @@ class UnreadMapping(Mapping):
 
 
 def device_file(root: Mapping, digest: bytes) -> DeviceFile | None:
-    """What to remember of a file; None for one that has more than devices."""
+    """Return the outline to cache for a file, or None if it contains anything other than devices."""
     section = root.items.get(SECTION)
     if len(root.items) != 1 or not isinstance(section, Mapping):
         return None
@@ -70,8 +71,8 @@ def device_file(root: Mapping, digest: bytes) -> DeviceFile | None:
     for name, node in section.items.items():
         if not isinstance(node, Mapping):
             return None
-        if isinstance(found := node.items.get(TAGS), Mapping):
-            tags.append((name, node.places[TAGS], found.place))
+        if isinstance(tags_node := node.items.get(TAGS), Mapping):
+            tags.append((name, node.places[TAGS], tags_node.place))
             node = without(node, TAGS)
         devices.put(name, section.places[name], node)
     outline = Mapping(root.place)
@@ -80,7 +81,10 @@ def device_file(root: Mapping, digest: bytes) -> DeviceFile | None:
 
 
 def unparsed(file: DeviceFile, path: Path, data: bytes) -> Mapping:
-    """The file's tree, with tags that are parsed when somebody looks at them. `data`: what is in the file."""
+    """Rebuild a file's tree from its outline, with tags that are parsed on first access.
+
+    `data` is the file's content.
+    """
 
     @cache
     def parsed() -> Mapping:
@@ -100,11 +104,11 @@ def unparsed(file: DeviceFile, path: Path, data: bytes) -> Mapping:
     section = file.root.items[SECTION]
     assert isinstance(section, Mapping)
     devices = without(section)
-    for name, key_place, place in file.tags:
-        own = devices.items[name]
-        assert isinstance(own, Mapping)
-        device = devices.items[name] = without(own)
-        device.put(TAGS, key_place, UnreadMapping(place, partial(tags_of, name)))
+    for name, key_place, position in file.tags:
+        device_outline = devices.items[name]
+        assert isinstance(device_outline, Mapping)
+        device = devices.items[name] = without(device_outline)
+        device.put(TAGS, key_place, UnreadMapping(position, partial(tags_of, name)))
     root = Mapping(file.root.place)
     root.put(SECTION, file.root.places[SECTION], devices)
     return root

@@ -1,7 +1,8 @@
-"""Devices with their templates: merged leaf by leaf, validated by their driver's models, made into points.
+"""Merges devices with their templates, validates them with the driver's models and builds their points.
 
-What a tag says is, from weak to strong: the template's `defaults`, the device's `defaults`, the template's
-tag, the device's tag. A default never overrides what is said of the one tag.
+Merging is leaf by leaf. Tag settings take precedence in this order, lowest first: the template's `defaults`,
+the device's `defaults`, the template's tag, the device's tag. A default never overrides a setting of an
+individual tag.
 """
 
 from __future__ import annotations
@@ -32,12 +33,16 @@ from gateway.core.point import DESCRIPTION, Point
 
 MERGED_KEYS: Final = ("use", "defaults", "tags")
 WITHOUT_LINK: Final = ""
-"""The driver of devices whose tags are all calculated."""
-_Checked = tuple[Tag | None, list[Found], Node]  # the node is kept: its id is the key
+"""Driver name for devices that have no link because all their tags are calculated."""
+# holds a reference to the node, because its id is the cache key
+_Checked = tuple[Tag | None, list[Found], Node]
 
 
 class Devices:
-    """Turns the section `devices` into specs; `effective` is the section with all templates merged in."""
+    """Builds device specs from the `devices` section.
+
+    `effective` is the section with all templates merged in.
+    """
 
     def __init__(
         self,
@@ -52,7 +57,7 @@ class Devices:
         known: KnownDevices,
         found: FoundTags,
     ) -> None:
-        """`attributes`: the site's."""
+        """`attributes` are the site-wide attributes."""
         self._site_attributes = attributes
         self._known = known
         self._found = found
@@ -63,14 +68,16 @@ class Devices:
         self._faults = faults
         self._section = _mapping(root.items.get("devices"))
         self._used: set[str] = set()
-        self._as_before: set[Key] = set()  # devices whose tags were not worked out again
+        self._as_before: set[Key] = set()  # devices whose tags were reused from the previous configuration
         self._has_all_tags = True
         self._template_tags: dict[str, dict[Key, tuple[FilePosition, Node]]] = {}
-        self._unchanged: dict[str, Mapping] = {}  # by template: the tags of devices that say nothing of them
-        self._shared: dict[tuple[str, int], TemplateTags] = {}  # by driver and id of what `_unchanged` has
+        # template name → tags shared by devices that override none of them
+        self._unchanged: dict[str, Mapping] = {}
+        # keyed by driver and the id of the tags in `_unchanged`
+        self._shared: dict[tuple[str, int], TemplateTags] = {}
         self._specs_of_templates: dict[tuple[str, str, int], TagSpec] = {}
         self._checked: dict[tuple[str, int], _Checked] = {}
-        self._of_defaults: set[int] = set()  # ids of nodes, which the tree keeps
+        self._of_defaults: set[int] = set()  # ids of nodes under `defaults`; the tree keeps the nodes alive
         self._driver_keys: dict[str, frozenset[str]] = {}
         self._keys_said: dict[frozenset[str], set[str]] = {}
         self.specs: dict[str, DeviceSpec] = {}
@@ -87,15 +94,15 @@ class Devices:
                 )
 
     def build(self) -> dict[str, DeviceSpec]:
-        """All devices that have no fault; the collector has the others."""
+        """Return the specs of all valid devices. Errors in the others go to the collector."""
         for name, node in self._section.items.items():
-            place = self._section.places[name]
+            position = self._section.places[name]
             if not is_name(name):
-                self._faults.add((place, f"{shown(name)} as the name of a device", NAME_EXPECTED))
+                self._faults.add((position, f"{shown(name)} as the name of a device", NAME_EXPECTED))
             elif not isinstance(node, Mapping):
                 self._faults.add((node.place, shown(plain(node)), "a mapping: link, unit, tags …"))
             else:
-                self._device(str(name), place, node)
+                self._device(str(name), position, node)
         self._warn_of_twins()
         for template, node in self._faults.templates.items():
             if template not in self._used:
@@ -106,30 +113,34 @@ class Devices:
 
     @property
     def is_whole(self) -> bool:
-        """Whether every device and tag that is written is there, so that a pattern must match some."""
+        """Whether every declared device and tag was built, in which case a pattern that matches nothing is an
+        error.
+        """
         return self._has_all_tags and len(self.specs) == len(self._section.items)
 
     def tags_written(self, names: Iterable[str]) -> Iterator[str]:
-        """The tags (device/tag) that the files have of some devices."""
+        """Yield `device/tag` for each tag that the files declare for the named devices."""
         for name in names:
             tags = _mapping(_mapping(self.effective.items[name]).items.get("tags"))
             yield from (f"{name}/{tag}" for tag in tags.items)
 
     def is_written(self, pattern: str) -> bool:
-        """Whether the files have such a tag (`device/tag`, with `*`), be it with a fault of its own."""
-        wanted = re.compile("[^/]*".join(map(re.escape, pattern.split("*"))))
+        """Return whether the files declare a tag, valid or not, that matches a `device/tag` pattern with `*`
+        wildcards.
+        """
+        regex = re.compile("[^/]*".join(map(re.escape, pattern.split("*"))))
         return any(
-            wanted.fullmatch(f"{device}/{tag}")
+            regex.fullmatch(f"{device}/{tag}")
             for device, node in self.effective.items.items()
             for tag in _mapping(_mapping(node).items.get("tags")).items
         )
 
     def attribute_names(self) -> set[str]:
-        """Names of the users' own placeholders, also of devices that have faults."""
+        """Return the names of all user-defined attributes (placeholders), including those of invalid devices."""
         links = self._links.section.items if isinstance(self._links.section, Mapping) else {}
         nodes = [*links.values(), *self.effective.items.values()]
         names = set(self._site_attributes)
-        seen = set[int]()  # tags that several devices have from their template
+        seen = set[int]()  # ids of tag mappings already visited; devices can share those of a template
         for device, node in self.effective.items.items():
             if device in self._as_before and (spec := self.specs.get(str(device))) is not None:
                 names.update(*(tag.model.attributes for tag in spec.tags.values() if tag.model.attributes))
@@ -145,17 +156,19 @@ class Devices:
         return names
 
     def _warn_of_twins(self) -> None:
-        """Two devices with one number on one link: allowed, but hardly meant."""
+        """Warn about devices with the same unit number on the same link, which is allowed but probably a
+        mistake.
+        """
         seen: dict[tuple[str, str], str] = {}
         for spec in self.specs.values():
             station = spec.model.station()
             first = seen.setdefault((spec.link, station), spec.name)
             if station and first != spec.name:
                 found = f"unit {station} on link {spec.link} again in device {spec.name}"
-                place = self._section.places[spec.name]
-                self._faults.warn((place, found, f"one device for one unit (first: device {first})"))
+                position = self._section.places[spec.name]
+                self._faults.warn((position, found, f"one device for one unit (first: device {first})"))
 
-    def _template(self, name: str, place: FilePosition, node: Mapping) -> None:
+    def _template(self, name: str, position: FilePosition, node: Mapping) -> None:
         self._faults.templates[name] = node
         if "use" in node.items:
             self._faults.add((node.places["use"], "use in a template", "no use: templates do not stack"))
@@ -163,12 +176,14 @@ class Devices:
         tags = self._part(node, "tags")
         self._template_tags[name] = {}
         if not tags.items and "tags" not in node.items:
-            self._faults.warn((place, f"template {name} without tags", "tags:"))
+            self._faults.warn((position, f"template {name} without tags", "tags:"))
         for tag, child in tags.items.items():
             self._template_tags[name][tag] = tags.places[tag], _over(defaults, child)
 
     def _part(self, node: Mapping, key: str) -> Mapping:
-        """`defaults` or `tags`; an empty mapping where there is none or it is no mapping."""
+        """Return the node's `defaults` or `tags` mapping, or an empty mapping if it is missing or is not a
+        mapping.
+        """
         child = node.items.get(key)
         if child is None or is_null(child):
             return Mapping(node.place)
@@ -179,35 +194,38 @@ class Devices:
         return _mapping(child)
 
     def _expand(self, node: Mapping) -> None:
-        found = expand_tags(node)
-        for fault in found:
-            self._faults.add(fault)
-        self._has_all_tags &= not found
+        errors = expand_tags(node)
+        for error in errors:
+            self._faults.add(error)
+        self._has_all_tags &= not errors
 
-    def _device(self, name: str, place: FilePosition, node: Mapping) -> None:
+    def _device(self, name: str, position: FilePosition, node: Mapping) -> None:
         template = self._template_of(node)
-        own = without(node, *MERGED_KEYS)
+        settings = without(node, *MERGED_KEYS)
         if template is not None:
-            own = merged(without(self._faults.templates[template], *MERGED_KEYS), own)
+            settings = merged(without(self._faults.templates[template], *MERGED_KEYS), settings)
         before = self._known.find(name, node, template)
         tags: Mapping = UnreadMapping(node.place, partial(self._tags, node, template))
         if before is None:
             tags = self._tags(node, template)
             self._known.note(name, node)
-        effective = without(own)
-        effective.put("tags", node.places.get("tags", place), tags)
-        self.effective.put(name, place, effective)
+        effective = without(settings)
+        effective.put("tags", node.places.get("tags", position), tags)
+        self.effective.put(name, position, effective)
 
-        link = self._link_of(name, place, own, tags, before)
+        link = self._link_of(name, position, settings, tags, before)
         if link is None or (link.driver and link.driver not in self._kinds.drivers):
             return
-        if template is not None and (wrong := self._maps.fault_of_driver(template, link.driver)) is not None:
-            self._faults.add((node.items["use"].place, *wrong), device=name)
+        if (
+            template is not None
+            and (mismatch := self._maps.fault_of_driver(template, link.driver)) is not None
+        ):
+            self._faults.add((node.items["use"].place, *mismatch), device=name)
             return
         model_type = self._kinds.drivers[link.driver].device if link.driver else VirtualDevice
-        model, found = validate(model_type, own, plain(own), place)
-        for fault in found:
-            self._faults.add(self._hinted(fault, link.driver), device=name)
+        model, errors = validate(model_type, settings, plain(settings), position)
+        for error in errors:
+            self._faults.add(self._hinted(error, link.driver), device=name)
         if before is not None and before.driver == link.driver:
             specs = before.tags
             self._as_before.add(name)
@@ -216,13 +234,13 @@ class Devices:
             self._has_all_tags &= len(specs) == len(tags.items)
             if name in self._found.awaited:
                 expected = "the gateway to run: it finds them when the device first answers"
-                self._faults.warn((place, f"device {name}, whose tags are not known yet", expected))
+                self._faults.warn((position, f"device {name}, whose tags are not known yet", expected))
             elif not tags.items:
-                self._faults.warn((place, f"device {name} without tags", "tags:, or use: of a template"))
-        if model is None or found or not link.is_sound:
+                self._faults.warn((position, f"device {name} without tags", "tags:, or use: of a template"))
+        if model is None or errors or not link.is_sound:
             return
         if names_files(model_type):
-            model = with_files(model, own, place, self._faults)
+            model = with_files(model, settings, position, self._faults)
         self.specs[name] = DeviceSpec(
             name=name,
             link=link.name,
@@ -237,20 +255,20 @@ class Devices:
         )
 
     def _link_of(
-        self, name: str, place: FilePosition, own: Mapping, tags: Mapping, before: DeviceSpec | None
+        self, name: str, position: FilePosition, settings: Mapping, tags: Mapping, before: DeviceSpec | None
     ) -> LinkOfDevice | None:
-        """The link of a device; none is needed where every tag is calculated."""
-        is_linked = "link" in own.items or "host" in own.items
+        """Return the link of a device. A device whose tags are all calculated needs no link."""
+        is_linked = "link" in settings.items or "host" in settings.items
         if not is_linked and before is not None and before.driver == WITHOUT_LINK:
             return LinkOfDevice("", WITHOUT_LINK, is_sound=True)
         if not is_linked and tags.items:
             keys = self._keys_of(WITHOUT_LINK)
             if all(as_virtual(tag, self._of_defaults, driver_keys=keys) for tag in tags.items.values()):
                 return LinkOfDevice("", WITHOUT_LINK, is_sound=True)
-        return self._links.of_device(name, place, own)
+        return self._links.of_device(name, position, settings)
 
     def _keys_of(self, driver: str) -> frozenset[str]:
-        """What tags of a driver may say; without a link: of any."""
+        """Return the keys allowed in the tags of a driver, or of any driver for a device without a link."""
         if driver not in self._driver_keys:
             drivers = self._kinds.drivers
             of = drivers if driver == WITHOUT_LINK else (driver,)
@@ -258,7 +276,7 @@ class Devices:
         return self._driver_keys[driver]
 
     def _attributes_of(self, model: Device, link: str, template: str | None) -> dict[str, str]:
-        """From the site to the device: what is nearer counts."""
+        """Merge the site, link and device attributes. The more specific level takes precedence."""
         spec = self._links.specs.get(link)
         of_link = {} if spec is None else spec.model.attributes
         return {**self._site_attributes, **of_link, **_attributes(model, link, template)}
@@ -275,60 +293,67 @@ class Devices:
         return None
 
     def _tags(self, node: Mapping, template: str | None) -> Mapping:
-        """The tags of a device, merged. Where a device says nothing of a tag, the node is the "
-        "template's own."""
+        """Return a device's tags merged with its template.
+
+        Tags that the device does not override reuse the template's node.
+        """
         self._expand(node)
         of_template = self._template_tags[template] if template is not None else {}
         defaults = self._part(node, "defaults")
-        own = self._part(node, "tags")
-        tags = Mapping(own.place)
-        if template is not None and not (defaults.items or own.items):
+        device_tags = self._part(node, "tags")
+        tags = Mapping(device_tags.place)
+        if template is not None and not (defaults.items or device_tags.items):
             if template not in self._unchanged:
-                for tag, (place, child) in of_template.items():
-                    tags.put(tag, place, child)
+                for tag, (position, child) in of_template.items():
+                    tags.put(tag, position, child)
                 self._unchanged[template] = tags
             tags.items, tags.places = self._unchanged[template].items, self._unchanged[template].places
             return tags
         raw = _mapping(_mapping(self._faults.templates.get(template or "")).items.get("tags"))
         base_defaults = _mapping(_mapping(self._faults.templates.get(template or "")).items.get("defaults"))
         all_defaults = merged(base_defaults, defaults)
-        for tag, (place, child) in of_template.items():
+        for tag, (position, child) in of_template.items():
             if defaults.items:
                 child = _over(all_defaults, raw.items[tag])
-            tags.put(tag, place, child)
-        for key, child in own.items.items():
+            tags.put(tag, position, child)
+        for key, child in device_tags.items.items():
             below = tags.items.get(key)
             if is_null(child) and below is not None:
                 del tags.items[key], tags.places[key]
             elif isinstance(below, Mapping) and isinstance(child, Mapping):
                 tags.items[key] = merged(below, child)
             else:
-                tags.put(key, own.places[key], _over(all_defaults, child))
+                tags.put(key, device_tags.places[key], _over(all_defaults, child))
         return tags
 
     def _tag_specs(
         self, device: str, driver: str, tags: Mapping, template: str | None
     ) -> MappingOf[str, TagSpec]:
-        """The tags of a device without a fault. What its template alone says is worked out once."""
+        """Return the specs of a device's valid tags.
+
+        Tags defined only by the template are built once and shared.
+        """
         of_template = {} if template is None else self._template_tags[template]
-        known = self._shared.get((driver, id(tags.items)))
-        if known is not None:
-            return DeviceTags(device, known)
+        shared = self._shared.get((driver, id(tags.items)))
+        if shared is not None:
+            return DeviceTags(device, shared)
         specs: dict[str, TagSpec] = {}
         is_sound = True
         for key, node in tags.items.items():
-            place = tags.places[key]
+            position = tags.places[key]
             if not is_name(key):
-                self._faults.add((place, f"{shown(key)} as the name of a tag", NAME_EXPECTED), device=device)
+                self._faults.add(
+                    (position, f"{shown(key)} as the name of a tag", NAME_EXPECTED), device=device
+                )
                 is_sound = False
                 continue
-            model, found, _ = self._check_tag(driver, node, place)
-            for fault in found:
-                if template is not None and fault[1].startswith("no '") and key not in of_template:
+            model, errors, _ = self._check_tag(driver, node, position)
+            for error in errors:
+                if template is not None and error[1].startswith("no '") and key not in of_template:
                     hint = did_you_mean(str(key), map(str, of_template))
-                    fault = (fault[0], f"{fault[1]} in tag '{key}'", f"{fault[2]}{hint}")
-                self._faults.add(fault, device=device)
-            is_sound = is_sound and not found
+                    error = (error[0], f"{error[1]} in tag '{key}'", f"{error[2]}{hint}")
+                self._faults.add(error, device=device)
+            is_sound = is_sound and not errors
             if model is None:
                 continue
             if key in of_template and of_template[key][1] is node:
@@ -337,58 +362,62 @@ class Devices:
                 specs[str(key)] = TagSpec(name=str(key), model=model, point=_point(device, str(key), model))
         if template is None:
             return specs
-        made = TemplateTags(specs)
+        template_tags = TemplateTags(specs)
         unchanged = self._unchanged.get(template)
         if is_sound and unchanged is not None and tags.items is unchanged.items:
-            self._shared[driver, id(tags.items)] = made
-        return DeviceTags(device, made)
+            self._shared[driver, id(tags.items)] = template_tags
+        return DeviceTags(device, template_tags)
 
     def _spec_of_template(self, driver: str, name: str, node: Node, model: Tag) -> TagSpec:
-        """The same for all devices that do not say something else."""
+        """Return the cached spec of a template's tag, shared by all devices that do not override it."""
         key = driver, name, id(node)
         if key not in self._specs_of_templates:
             self._specs_of_templates[key] = TagSpec(name=name, model=model, point=_point("", name, model))
         return self._specs_of_templates[key]
 
-    def _check_tag(self, driver: str, node: Node, place: FilePosition) -> _Checked:
-        """The model of one tag. Devices of one template share it: each node is validated once."""
-        if (known := self._checked.get((driver, id(node)))) is not None:
-            return known
+    def _check_tag(self, driver: str, node: Node, position: FilePosition) -> _Checked:
+        """Validate a tag and return its model and errors.
+
+        Results are cached per node, so template tags are validated once.
+        """
+        if (cached := self._checked.get((driver, id(node)))) is not None:
+            return cached
         virtual = as_virtual(node, self._of_defaults, driver_keys=self._keys_of(driver))
         model: Tag | None
         if virtual is not None:
-            model, found = validate(VirtualTag, virtual, plain(virtual), place)
-        elif (fault := array_fault(self._kinds.drivers[driver].tag, node)) is not None:
-            model, found = None, [fault]
+            model, errors = validate(VirtualTag, virtual, plain(virtual), position)
+        elif (error := array_fault(self._kinds.drivers[driver].tag, node)) is not None:
+            model, errors = None, [error]
         else:
-            model, found = validate(self._kinds.drivers[driver].tag, node, plain(node), place)
+            model, errors = validate(self._kinds.drivers[driver].tag, node, plain(node), position)
         if model is not None and model.scan and model.scan not in self._scans:
-            found.append(self._no_scan_class(model.scan, locate(node, ("scan",), place)))
-        if model is not None:  # of 100,000 tags, few say other keys than the one before
+            errors.append(self._no_scan_class(model.scan, locate(node, ("scan",), position)))
+        # share identical key sets to save memory: even 100,000 tags have few distinct ones
+        if model is not None:
             keys = frozenset(model.model_fields_set)
-            said = self._keys_said.setdefault(keys, model.model_fields_set)
-            object.__setattr__(model, "__pydantic_fields_set__", said)
-        checked = None if found else model, found, node
+            shared_keys = self._keys_said.setdefault(keys, model.model_fields_set)
+            object.__setattr__(model, "__pydantic_fields_set__", shared_keys)
+        checked = None if errors else model, errors, node
         self._checked[driver, id(node)] = checked
         return checked
 
-    def _no_scan_class(self, name: str, place: FilePosition) -> Found:
-        return place, f"no scan class '{name}'", choice(name, self._scans)
+    def _no_scan_class(self, name: str, position: FilePosition) -> Found:
+        return position, f"no scan class '{name}'", choice(name, self._scans)
 
-    def _hinted(self, fault: Found, driver: str) -> Found:
-        """A key of links, written into a device: say where it belongs."""
-        place, found, _ = fault
+    def _hinted(self, error: Found, driver: str) -> Found:
+        """If the error is about a link key used in a device, add a hint on where the key belongs."""
+        position, found, _ = error
         if driver not in self._kinds.drivers:
-            return fault
+            return error
         for name, field in self._kinds.drivers[driver].link.model_fields.items():
             key = field.alias or name
             if found == f"unknown key '{key}'":
                 return (
-                    place,
+                    position,
                     f"{found} of a device",
                     f"it in a link: links: {{NAME: {{{key}: …}}}} and link: NAME",
                 )
-        return fault
+        return error
 
 
 def _mapping(node: Node | None) -> Mapping:
@@ -414,7 +443,7 @@ def _attributes(model: Device, link: str, template: str | None) -> dict[str, str
 
 def _point(device: str, name: str, tag: Tag) -> Point:
     low, high = tag.range if tag.range is not None else (None, None)
-    own = {**tag.attributes, DESCRIPTION: tag.description} if tag.description else tag.attributes
+    attributes = {**tag.attributes, DESCRIPTION: tag.description} if tag.description else tag.attributes
     return Point(
         device=device,
         tag=name,
@@ -428,5 +457,5 @@ def _point(device: str, name: str, tag: Tag) -> Point:
         priority=tag.lane(),
         labels=tuple(tag.labels.items()),
         flags=tuple(tag.flags.items()),
-        attributes=tuple(own.items()),
+        attributes=tuple(attributes.items()),
     )

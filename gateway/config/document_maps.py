@@ -1,4 +1,4 @@
-"""Maps for documents by name, as routes and `gateway test-maps` name them."""
+"""Looks up document maps by the names used in routes and in `gateway test-maps`."""
 
 from __future__ import annotations
 
@@ -11,37 +11,39 @@ from gateway.config.faults import Collector
 from gateway.config.maps import FLEET_DIRECTORY, OWN_DIRECTORY
 from gateway.config.sources import Sources
 
-DIRECTORY: Final = "documents"  # in a folder of maps
+DIRECTORY: Final = "documents"  # subdirectory of a maps folder
 PATTERN: Final = "*/*.yaml"
 
 
 class DocumentMaps:
-    """The site's own, `maps/documents/*/NAME.yaml` beside its main file, the fleet's, and the gateway's."""
+    """The available document maps: the site's (`maps/documents/*/NAME.yaml` next to the main file), the
+    fleet's and the built-in ones.
+    """
 
-    def __init__(self, home: Path, installed: Sequence[Path], sources: Sources | None = None) -> None:
-        """`home`: the directory of the main file."""
+    def __init__(self, config_dir: Path, installed: Sequence[Path], sources: Sources | None = None) -> None:
+        """The first argument is the directory of the main configuration file."""
         self._sources: Final = sources or Sources()
-        self._own: Final = home / OWN_DIRECTORY / DIRECTORY
+        self._own: Final = config_dir / OWN_DIRECTORY / DIRECTORY
         self.paths: Final[dict[str, Path]] = {}
-        """The site's own go first."""
+        """Map name → file. The site's own maps take precedence."""
         for directory, pattern in (
             (self._own, PATTERN),
-            (home / FLEET_DIRECTORY, f"*/{DIRECTORY}/{PATTERN}"),
-            *((one / DIRECTORY, PATTERN) for one in installed),
+            (config_dir / FLEET_DIRECTORY, f"*/{DIRECTORY}/{PATTERN}"),
+            *((maps_dir / DIRECTORY, PATTERN) for maps_dir in installed),
         ):
             for path in self._sources.matches(directory, pattern):
                 self.paths.setdefault(path.stem, path)
 
-    def load(self, name: str, faults: Collector) -> DocumentMap | None:
-        """The map with this name, which is one of `paths`; what is wrong with it is told."""
-        return read_document_map(self.paths[name], faults, self._sources.read)
+    def load(self, name: str, errors: Collector) -> DocumentMap | None:
+        """Load the named map, which must be in `paths`, and report its errors to the collector."""
+        return read_document_map(self.paths[name], errors, self._sources.read)
 
     def own_of(self, names: Iterable[str]) -> list[Path]:
-        """The files of those that are the site's own, and of the shapes that they use."""
-        found: dict[Path, None] = {}
+        """Return the site's own files among the named maps and the shape files that they use."""
+        files: dict[Path, None] = {}
         for name in names:
             path = self.paths.get(name)
             if path is not None and path.is_relative_to(self._own):
-                one = self.load(name, Collector())
-                found |= dict.fromkeys((path, *(() if one is None else one.shared.files)))
-        return [path for path in found if path.is_relative_to(self._own)]
+                document_map = self.load(name, Collector())
+                files |= dict.fromkeys((path, *(() if document_map is None else document_map.shared.files)))
+        return [path for path in files if path.is_relative_to(self._own)]

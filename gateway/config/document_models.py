@@ -1,4 +1,4 @@
-"""What users write of documents: what sources and destinations of every driver have, and routes."""
+"""Configuration models for documents: routes, and the settings common to all sources and destinations."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ from gateway.config.scalars import shown
 from gateway.config.values import Size, fault
 
 ANY_FILE: Final = "file"
-"""The type of documents that nobody looks into."""
+"""Document type for opaque files, whose content is not parsed."""
 UPLINK: Final = "uplink"
-"""The `driver` of a destination that is an uplink, and of a source."""
+"""The `driver` value of a source or destination that is an uplink."""
 PATIENTS: Final = "patients"
-"""Name and `driver` of the destination that learns from ADT messages who lies where."""
+"""Name and `driver` of the destination that tracks patient locations from ADT messages."""
 
 
 def _texts(value: object) -> tuple[str, ...]:
     if isinstance(value, str):
         return (value,)
-    if isinstance(value, list) and value and all(isinstance(one, str) for one in value):
+    if isinstance(value, list) and value and all(isinstance(item, str) for item in value):
         return tuple(value)
     raise fault(shown(value), "a text, or a list of texts (quotes make text of a number)")
 
 
 Texts = Annotated[
-    Any,  # tuple[str, ...], which `_texts` makes of both forms
+    Any,  # tuple[str, ...]; `_texts` converts both forms to it
     PlainValidator(_texts),
     WithJsonSchema(
         {"anyOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}, "minItems": 1}]}
@@ -51,22 +51,26 @@ class ProbeTarget(NamedTuple):
 
 
 class EndOfRoutes(Model):
-    """What sources and destinations share."""
+    """Base class of document sources and destinations."""
 
     def files(self) -> tuple[str, ...]:
-        """Files that it uses. A reload restarts it if their content has changed."""
+        """Return the files that this source or destination uses.
+
+        A reload restarts it if their content has changed.
+        """
         return ()
 
     def place(self) -> str | None:
-        """What only one source may take documents from, equal for two that say the same; None: anything goes.
+        """Return a comparable identifier of the location, which only one source may read from, or None if
+        there is no restriction.
 
-        No destination may have the place of a source: documents would go in circles.
+        A destination must not have the same location as a source, because documents would loop.
         """
         return None
 
 
 class SourceModel(EndOfRoutes):
-    """Where documents come from: what sources of every driver have."""
+    """Settings common to the document sources of all drivers."""
 
     driver: str = Field(description="The kind of the source.")
     type: str = Field(
@@ -83,10 +87,10 @@ class SourceModel(EndOfRoutes):
 
 
 class DestinationModel(EndOfRoutes):
-    """Where documents go: what destinations of every driver have."""
+    """Settings common to the document destinations of all drivers."""
 
     driver: str = Field(description="The kind of the destination.")
-    # Limit (Documents): Documents that wait for one destination.
+    # Limit (Documents): Documents queued for one destination.
     # Beyond: Sources do not accept further documents for it.
     # Key: `max` of the destination
     max_bytes: Annotated[int, Size("1MB")] = Field(
@@ -103,7 +107,10 @@ class DestinationModel(EndOfRoutes):
     )
 
     def wanted(self) -> Mapping[str, tuple[str, ...]]:
-        """Place → patterns, as `where` of routes: it gets no other documents, whatever routes say."""
+        """Return a filter of field path → patterns, like a route's `where`.
+
+        The destination receives only matching documents, regardless of the routes.
+        """
         return {}
 
     def probe_target(self) -> ProbeTarget | None:
@@ -111,11 +118,11 @@ class DestinationModel(EndOfRoutes):
         return None
 
     def at_once(self) -> int:
-        """How many documents it gets at the same time. Above 1, they may overtake each other."""
+        """Return the number of documents delivered concurrently. Above 1, they may arrive out of order."""
         return 1
 
     def order_places(self) -> Iterable[tuple[tuple[str, ...], str]]:
-        """(where it stands in the configuration, place) that is looked for in orders."""
+        """Return (configuration path, document field path) for each field that is looked up in orders."""
         return ()
 
 
@@ -150,26 +157,26 @@ class EndSpec(msgspec.Struct, Generic[EndModel], frozen=True, kw_only=True):
     name: str
     driver: str
     model: EndModel
-    files: tuple[str, ...] = ()  # digests of what is in the files that it uses
+    files: tuple[str, ...] = ()  # digests of the content of the files that it uses
 
 
 class DocumentsSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """The section without a fault."""
+    """The validated `documents` section."""
 
     keep_ns: int
     max_bytes: int
     sources: dict[str, EndSpec[SourceModel]]
     destinations: dict[str, EndSpec[DestinationModel]]
     routes: tuple[DocumentRoute, ...]
-    maps: dict[str, DocumentMap] = {}  # that routes name
-    gateway: str = ""  # its name, which maps may write
+    maps: dict[str, DocumentMap] = {}  # the maps that routes refer to, by name
+    gateway: str = ""  # gateway name, which maps can include in their output
     site: str = ""
     patients: PatientsSection | None = None
-    readers: tuple[str, ...] = ()  # who may look at the content of documents
+    readers: tuple[str, ...] = ()  # users who may view the content of documents
     systems: Mapping[str, str] = {}  # names in messages → addresses
 
     def without_text(self) -> DocumentsSpec:
-        """As `Site.without_text`."""
+        """Return a copy without the maps' source text, like `Site.without_text`."""
         return msgspec.structs.replace(
-            self, maps={name: one.without_text() for name, one in self.maps.items()}
+            self, maps={name: document_map.without_text() for name, document_map in self.maps.items()}
         )

@@ -1,4 +1,6 @@
-"""Maps for documents: which places of a message or resource are fields, and what is written of them."""
+"""Document maps, which define the fields to extract from a message or resource and the output to build from
+them.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +32,7 @@ Wanted = tuple[str, ...]
 def _wanted(value: object) -> Wanted:
     if isinstance(value, str):
         return (value,)
-    if isinstance(value, list) and value and all(isinstance(one, str) for one in value):
+    if isinstance(value, list) and value and all(isinstance(item, str) for item in value):
         return tuple(value)
     raise fault(shown(value), "a text, or a list of texts")
 
@@ -39,7 +41,7 @@ When = dict[str, Annotated[Any, PlainValidator(_wanted)]]
 
 
 class About(Model):
-    """What a map says of itself."""
+    """Metadata of a document map."""
 
     title: str = Field(min_length=1, max_length=256, description="What it makes of what.")
     sources: list[Source] = Field(description="What was read for it.")
@@ -47,7 +49,7 @@ class About(Model):
 
 
 class FieldOf(Model):
-    """One field; the short form is its place alone."""
+    """A field to extract from a document. The short form is just its path."""
 
     at: str | None = Field(
         None, min_length=1, description="Its place in the document, as its type calls it: PID-5.1"
@@ -66,7 +68,7 @@ class FieldOf(Model):
 
 
 class SetOf(Model):
-    """What stands at one place of what is written; the short form is its text alone."""
+    """The value to set at one path of the output. The short form is just its text."""
 
     text: str | int | bool = Field(description="A text with {fields}, or a value.")
     needs: Name | None = Field(None, alias="with", description="A field without which it is left out.")
@@ -78,11 +80,11 @@ def _field(value: object) -> FieldOf:
 
 def _sets(value: object) -> list[SetOf]:
     several = value if isinstance(value, list) else [value]
-    return [SetOf.model_validate(one if isinstance(one, dict) else {"text": one}) for one in several]
+    return [SetOf.model_validate(item if isinstance(item, dict) else {"text": item}) for item in several]
 
 
 class PatientOf(Model):
-    """Whose values they are: who had the device at that time."""
+    """How to identify the patient: the one assigned to the device at the time of the values."""
 
     device: Name = Field(description="The field with the name of the device.")
     time: Name = Field(description="The field with the time of the values; it has `as: time`.")
@@ -93,7 +95,7 @@ class PatientOf(Model):
 
 
 class Read(Model):
-    """Which documents, and what of them."""
+    """The documents that a map applies to, and the fields that it extracts."""
 
     type: Name = Field(description="Who can read them: json, or what a driver knows.")
     when: When = Field(
@@ -116,7 +118,7 @@ class Read(Model):
 
 
 class Write(Model):
-    """One message: the fields as JSON, or a document."""
+    """An output message: the fields as JSON, or a document."""
 
     topic: str = Field(min_length=1, description="Its topic, with {fields}, {gateway} and {site}.")
     type: Name = Field("json", description="What is written: json, or what a driver knows.")
@@ -142,7 +144,7 @@ def _given(value: object) -> Any:
 
 
 class DocumentCase(Model):
-    """A document, and every message that it makes."""
+    """A test case: an input document and all messages that it should produce."""
 
     name: str = Field(min_length=1, max_length=256, description="What the case shows.")
     example: Literal["document", "computed"] = Field(
@@ -164,7 +166,7 @@ class DocumentCase(Model):
 
 
 class DocumentMap(msgspec.Struct, frozen=True):
-    """One map, read."""
+    """A parsed document map."""
 
     path: Path
     about: About
@@ -172,92 +174,96 @@ class DocumentMap(msgspec.Struct, frozen=True):
     write: tuple[Write, ...]
     cases: tuple[tuple[DocumentCase, FilePosition], ...]
     root: Mapping | None
-    shared: Shared = Shared()  # shapes and tables, also those of files that it uses
+    shared: Shared = Shared()  # shapes and tables, including those from the files in `use`
 
     def located(self, problems: Iterable[Problem]) -> list[str]:
-        """Problems with paths from the map's root on, with their places."""
+        """Format problems as messages with file positions. Their paths are relative to the map's root."""
         assert self.root is not None, "the text of this map was given up"
-        return [f"{self._place(one.path)}: found {one.found}, expected {one.expected}" for one in problems]
+        return [
+            f"{self._place(problem.path)}: found {problem.found}, expected {problem.expected}"
+            for problem in problems
+        ]
 
     def _place(self, path: tuple[PathPart, ...]) -> FilePosition:
-        """Shapes may stand in another file."""
+        """Return the file position of a field path. A shape may be defined in another file."""
         root = self.shared.roots.get(str(path[1])) if path[0] == "shapes" else None
-        return place_of(root or self.root, path)  # type: ignore[arg-type]  # `located` has seen to it
+        # `located` has checked that root is set
+        return place_of(root or self.root, path)  # type: ignore[arg-type]
 
     def without_text(self) -> DocumentMap:
-        """To be kept by a running gateway: what it is made of, without cases and the file's tree."""
+        """Return a copy without the test cases and the YAML tree, for a running gateway to keep."""
         return msgspec.structs.replace(self, cases=(), root=None, shared=self.shared.without_text())
 
     @property
     def messages(self) -> list[MessageOf]:
-        """Every message that cases expect."""
-        return [one for case, _ in self.cases for one in case.expect or ()]
+        """All messages that the test cases expect."""
+        return [message for case, _ in self.cases for message in case.expect or ()]
 
 
 def is_document_map(path: Path) -> bool:
-    """Whether the file is one, and not a map for a device."""
+    """Return whether the file is a document map rather than a device map."""
     try:
-        node, _wrong = read(read_whole(path), str(path))
-    except OSError:  # whoever reads it says so
+        node, _errors = read(read_whole(path), str(path))
+    except OSError:  # the error is reported when the file is loaded
         return False
     return isinstance(node, Mapping) and "read" in node.items
 
 
 def load_document_map(path: Path) -> DocumentMap:
-    """The map in a file. Raises `ConfigError` with every fault."""
-    faults = Collector()
-    found = read_document_map(path, faults)
-    if found is None or faults:
-        raise ConfigError("\n".join(faults.errors()))
-    return found
+    """Load a document map from a file. Raise `ConfigError` listing all errors if it is invalid."""
+    errors = Collector()
+    document_map = read_document_map(path, errors)
+    if document_map is None or errors:
+        raise ConfigError("\n".join(errors.errors()))
+    return document_map
 
 
 def read_document_map(
-    path: Path, faults: Collector, read_file: Callable[[Path], bytes] = read_whole
+    path: Path, errors: Collector, read_file: Callable[[Path], bytes] = read_whole
 ) -> DocumentMap | None:
-    """The map in a file; what is wrong goes to `faults`, and None comes back where it cannot be used."""
-    node = read_sections(path, SECTIONS, faults, what="a map for documents", read_file=read_file)
+    """Read a document map from a file and report errors to the collector. Return None if the map is unusable."""
+    node = read_sections(path, SECTIONS, errors, what="a map for documents", read_file=read_file)
     if node is None:
         return None
-    about = _section(About, node, ("map",), faults)
-    reads = _section(Read, node, ("read",), faults)
-    writes = [_section(Write, node, ("write", number), faults) for number in _numbers(node, "write", faults)]
-    cases = [(_section(DocumentCase, node, ("cases", n), faults), n) for n in _numbers(node, "cases", faults)]
-    shared = SharedFiles(read_file).of(node, path, faults)
+    about = _section(About, node, ("map",), errors)
+    reads = _section(Read, node, ("read",), errors)
+    writes = [_section(Write, node, ("write", number), errors) for number in _numbers(node, "write", errors)]
+    cases = [(_section(DocumentCase, node, ("cases", n), errors), n) for n in _numbers(node, "cases", errors)]
+    shared = SharedFiles(read_file).of(node, path, errors)
     if about is None or reads is None:
         return None
-    if not reads.fields and not all(one is None or one.body is not None for one in writes):
-        faults.add(
+    if not reads.fields and not all(write is None or write.body is not None for write in writes):
+        errors.add(
             (place_of(node, ("read",)), "no fields", "fields: {NAME: PLACE}, or a body in each `write`")
         )
     return DocumentMap(
         path=path,
         about=about,
         read=reads,
-        write=tuple(one for one in writes if one is not None),
-        cases=tuple((one, place_of(node, ("cases", n))) for one, n in cases if one is not None),
+        write=tuple(write for write in writes if write is not None),
+        cases=tuple((case, place_of(node, ("cases", n))) for case, n in cases if case is not None),
         root=node,
         shared=shared,
     )
 
 
-def _numbers(node: Mapping, key: str, faults: Collector) -> range:
+def _numbers(node: Mapping, key: str, errors: Collector) -> range:
     items = node.items.get(key)
     if not isinstance(items, List) or not items.items:
-        place = node.place if items is None else items.place
-        faults.add((place, f"no list '{key}'", f"{key}: [{{…}}, …]"))
+        position = node.place if items is None else items.place
+        errors.add((position, f"no list '{key}'", f"{key}: [{{…}}, …]"))
         return range(0)
     return range(len(items.items))
 
 
-def _section(model: type[Any], root: Mapping, path: tuple[PathPart, ...], faults: Collector) -> Any:
+def _section(model: type[Any], root: Mapping, path: tuple[PathPart, ...], errors: Collector) -> Any:
     node: Any = root
     for part in path:
         node = node.items[part] if isinstance(part, int) else node.items.get(part)
         if node is None:
-            faults.add((root.place, f"no '{part}'", f"{part}: {{…}}"))
+            errors.add((root.place, f"no '{part}'", f"{part}: {{…}}"))
             return None
-    made, found = validate(model, node, plain(node), place_of(root, path))
-    for one in found:
-        faults.add(one)
-    return None if found else made
+    section, section_errors = validate(model, node, plain(node), place_of(root, path))
+    for error in section_errors:
+        errors.add(error)
+    return None if section_errors else section

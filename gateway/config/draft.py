@@ -1,6 +1,7 @@
-"""A configuration in the making, for importers: links, devices and tags as a user would write them, as YAML.
+"""Draft configurations for importers: links, devices and tags, rendered as YAML in the style a user would
+write.
 
-What could not be carried over stands in `remarks`, each with its place in the file it came from.
+Anything that could not be imported is listed in `remarks`, with its position in the source file.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _COMMENT_MAX: Final = 100  # characters
 
 
 class Remark(msgspec.Struct, frozen=True):
-    """What was left out, changed or guessed, and why."""
+    """A note on something that the importer omitted, changed or guessed, with the reason."""
 
     place: FilePosition
     text: str
@@ -32,16 +33,17 @@ class Remark(msgspec.Struct, frozen=True):
 
 
 class DraftTag(msgspec.Struct):
-    """One tag: its keys in the order in which they are written."""
+    """An imported tag, with its keys in output order."""
 
     name: str
     keys: dict[str, Any]
     comment: str = ""
-    guessed: tuple[str, ...] = ()  # what the file left open, as nouns: type, scale, address …
+    # properties that the source file did not specify, as nouns: type, scale, address …
+    guessed: tuple[str, ...] = ()
 
 
 class DraftDevice(msgspec.Struct):
-    """One device, or a template of one: what it says besides its tags, and its tags."""
+    """An imported device or device template, with its settings and tags."""
 
     name: str
     keys: dict[str, Any]
@@ -50,19 +52,19 @@ class DraftDevice(msgspec.Struct):
 
 
 class Draft(msgspec.Struct):
-    """What an importer found."""
+    """The configuration produced by an importer."""
 
-    source: str  # what it was made from, for people
+    source: str  # human-readable description of the import source
     links: dict[str, dict[str, Any]] = msgspec.field(default_factory=dict)
     scans: dict[str, str] = msgspec.field(default_factory=dict)
     devices: dict[str, DraftDevice] = msgspec.field(default_factory=dict)
-    templates: dict[str, DraftDevice] = msgspec.field(default_factory=dict)  # of files that describe a device
+    templates: dict[str, DraftDevice] = msgspec.field(default_factory=dict)  # from device description files
     remarks: list[Remark] = msgspec.field(default_factory=list)
 
     @property
     def tag_count(self) -> int:
-        """Of all devices and templates."""
-        return sum(len(one.tags) for one in (*self.devices.values(), *self.templates.values()))
+        """The number of tags in all devices and templates."""
+        return sum(len(device.tags) for device in (*self.devices.values(), *self.templates.values()))
 
     @property
     def guesses(self) -> Counter[str]:
@@ -72,7 +74,7 @@ class Draft(msgspec.Struct):
 
 
 def site_text(draft: Draft, *, gateway: str) -> str:
-    """The main file of a site: links, scan classes, devices."""
+    """Render the draft as a site's main file, with links, scan classes and devices."""
     lines = [
         f"# Imported from {comment_of(draft.source)}. Look through it, then `gateway check` it.",
         "version: 1",
@@ -89,7 +91,7 @@ def site_text(draft: Draft, *, gateway: str) -> str:
 
 
 def map_text(draft: Draft, template: DraftDevice, *, driver: str) -> str:
-    """A device map: `maps/NAME.yaml` of a site."""
+    """Render a template as a device map, for a site's `maps/NAME.yaml`."""
     about = {
         "driver": driver,
         "maker": "unknown",
@@ -113,7 +115,7 @@ def _device(device: DraftDevice) -> Iterable[str]:
 
 
 def tag_lines(tags: Iterable[DraftTag], *, indent: int) -> Iterable[str]:
-    """A line for each."""
+    """Yield one line of YAML for each tag."""
     listed = list(tags)
     width = min(max((len(scalar(tag.name)) for tag in listed), default=0) + 1, 32)
     for tag in listed:
@@ -124,7 +126,7 @@ def tag_lines(tags: Iterable[DraftTag], *, indent: int) -> Iterable[str]:
 
 
 def flow(value: Any) -> str:
-    """A value on one line."""
+    """Format a value as single-line (flow style) YAML."""
     if isinstance(value, Mapping):
         return "{" + ", ".join(f"{scalar(key)}: {flow(child)}" for key, child in value.items()) + "}"
     if isinstance(value, list | tuple):
@@ -133,7 +135,7 @@ def flow(value: Any) -> str:
 
 
 def scalar(value: object) -> str:
-    """A scalar that every YAML reader takes for what it is."""
+    """Format a scalar so that every YAML parser reads back the same value and type."""
     if value is None or isinstance(value, bool):
         return json.dumps(value)
     if isinstance(value, int | float):
@@ -146,10 +148,10 @@ def scalar(value: object) -> str:
         except BadScalar:
             pass
     quoted = json.dumps(text, ensure_ascii=False)
-    return "".join(one if one.isprintable() else f"\\U{ord(one):08x}" for one in quoted)
+    return "".join(char if char.isprintable() else f"\\U{ord(char):08x}" for char in quoted)
 
 
 def comment_of(text: str) -> str:
-    """Text that can stand behind `#`: one line, printable, not too long."""
-    line = " ".join("".join(one if one.isprintable() else " " for one in text).split())
+    """Convert text to a single printable line of limited length, for use as a YAML comment."""
+    line = " ".join("".join(char if char.isprintable() else " " for char in text).split())
     return line if len(line) <= _COMMENT_MAX else line[: _COMMENT_MAX - 1] + "…"

@@ -1,4 +1,4 @@
-"""The section `expose`: which points show on which server, and where."""
+"""The `expose` section, which defines the points that each server exposes and their addresses."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from gateway.core.pattern import glob
 from gateway.core.point import Point, ValueType
 
 SHIFTED: tuple[str, ...] = ("at", "quality", "command_at")
-"""Keys with addresses, which grow by `stride` from one point of a pattern to the next."""
+"""Keys whose addresses increase by `stride` for each successive point that a pattern matches."""
 
 
 class Exposures:
-    """Checks the section against links and devices."""
+    """Validates the `expose` section against the links and devices."""
 
     def __init__(
         self,
@@ -36,7 +36,9 @@ class Exposures:
         is_written: Callable[[str], bool],
         faults: Collector,
     ) -> None:
-        """`is_written(device/tag)`: whether there is such a tag, or would be if it had no fault."""
+        """`is_written(device/tag)` returns whether the tag is declared in the files,
+        even if it is invalid.
+        """
         self._devices = devices
         self._links = links
         self._kinds = kinds
@@ -45,7 +47,7 @@ class Exposures:
         self._faults = faults
 
     def build(self, section: Node | None) -> tuple[ExposeRule, ...]:
-        """The entries without a fault."""
+        """Return the rules for the valid entries."""
         if section is None or is_null(section):
             return ()
         if not isinstance(section, Sequence):
@@ -55,7 +57,7 @@ class Exposures:
         return tuple(rule for rule in rules if rule is not None)
 
     def keys_of(self, driver: str) -> frozenset[str]:
-        """What an entry says besides its points, on servers of a driver."""
+        """Return the keys, other than `points`, that an entry can have for a driver's servers."""
         models = self._kinds.drivers[driver].server
         fields = {} if models is None else models.exposure.model_fields
         return frozenset(field.alias or name for name, field in fields.items())
@@ -69,56 +71,68 @@ class Exposures:
         point_path: Path_ | None = None,
         expr_path: Path_ | None = None,
     ) -> ExposeRule | None:
-        """One entry. Where it was written as something else, the paths lead to what it was made from."""
+        """Build the rule for one entry.
+
+        For a generated entry, such as from a bridge, the paths refer to the original configuration.
+        """
         if not isinstance(node, Mapping):
             self._faults.add((node.place, shown(plain(node)), "a mapping: link, points …"))
             return None
         models = self._models(node)
         if models is None:
             return None
-        own = without(node, "points")
-        model, found = validate(models.exposure, own, plain(own), node.place)
-        for fault in found:
-            self._faults.add(fault)
+        settings = without(node, "points")
+        model, errors = validate(models.exposure, settings, plain(settings), node.place)
+        for error in errors:
+            self._faults.add(error)
         points = node.items.get("points")
         if not isinstance(points, Mapping) or not points.items:
-            place = node.place if points is None else points.place
-            self._faults.add((place, "no points", "points: {device/tag: {at: …}}"))
+            position = node.place if points is None else points.place
+            self._faults.add((position, "no points", "points: {device/tag: {at: …}}"))
             return None
         exposed: list[ExposedPoint] = []
         for key, child in points.items.items():
             own_path = (*path, "points", key) if point_path is None else point_path
             matched = list(self._points(key, points.places[key], child, models, own_path))
             found_points = self._without_structures(matched, points.places[key])
-            made = [self._calculated_of(one, expr_path or own_path) for one in found_points]
-            server = "" if model is None else model.server  # then nothing comes of it
-            exposed.extend(self._tallied(one, server, own_path) for one in made)
-        if model is None or found:
+            calculated = [
+                self._calculated_of(exposed_point, expr_path or own_path) for exposed_point in found_points
+            ]
+            server = "" if model is None else model.server  # without a model, the result is discarded below
+            exposed.extend(self._tallied(exposed_point, server, own_path) for exposed_point in calculated)
+        if model is None or errors:
             return None
         return ExposeRule(index=index, link=model.link, model=model, points=tuple(exposed), path=path)
 
-    def _without_structures(self, matched: list[ExposedPoint], place: FilePosition) -> list[ExposedPoint]:
-        """No server shows them. A pattern leaves them out; an entry that has nothing else is a fault."""
-        found = [one for one in matched if one.declared.type is not ValueType.STRUCTURE or one.model.expr]
-        if matched and not found:
+    def _without_structures(self, matched: list[ExposedPoint], position: FilePosition) -> list[ExposedPoint]:
+        """Filter out structured points, which no server can expose.
+
+        Report an error if no other points remain.
+        """
+        supported = [
+            exposed_point
+            for exposed_point in matched
+            if exposed_point.declared.type is not ValueType.STRUCTURE or exposed_point.model.expr
+        ]
+        if matched and not supported:
             name = f"{matched[0].point.name}, which is an array or a structure"
-            self._faults.add((place, name, "a number, a switch or a text"))
-        return found
+            self._faults.add((position, name, "a number, a switch or a text"))
+        return supported
 
-    def _calculated_of(self, one: ExposedPoint, path: Path_) -> ExposedPoint:
-        """With the point that its `expr` makes, where it has one."""
-        expr, result = one.model.expr, one.model.result
+    def _calculated_of(self, exposed_point: ExposedPoint, path: Path_) -> ExposedPoint:
+        """Return the entry with its point replaced by the calculated point, if it has an `expr`."""
+        expr, result = exposed_point.model.expr, exposed_point.model.result
         if expr is None:
-            return one
-        point = self._calculated.point(one.point, expr, result=result, deadband=0, path=path)
-        return msgspec.structs.replace(one, device=point.device, declared=point)
+            return exposed_point
+        point = self._calculated.point(exposed_point.point, expr, result=result, deadband=0, path=path)
+        return msgspec.structs.replace(exposed_point, device=point.device, declared=point)
 
-    def _tallied(self, one: ExposedPoint, server: str, path: Path_) -> ExposedPoint:
-        """With the point that counts from the last clear, where clients may clear it."""
-        if not one.model.is_clearable or one.declared.type is not ValueType.INT:
-            return one  # the server says what is wrong with its type
-        point = self._calculated.tally(one.point, server, path)
-        return msgspec.structs.replace(one, device=point.device, declared=point)
+    def _tallied(self, exposed_point: ExposedPoint, server: str, path: Path_) -> ExposedPoint:
+        """Return the entry with its point replaced by a resettable counter, if clients may clear it."""
+        if not exposed_point.model.is_clearable or exposed_point.declared.type is not ValueType.INT:
+            return exposed_point  # the server reports an unsuitable type
+        point = self._calculated.tally(exposed_point.point, server, path)
+        return msgspec.structs.replace(exposed_point, device=point.device, declared=point)
 
     def _models(self, node: Mapping) -> ServerModels | None:
         link = node.items.get("link")
@@ -143,11 +157,16 @@ class Exposures:
         return self._kinds.drivers[spec.driver].server
 
     def _points(
-        self, key: object, place: FilePosition, node: Node, models: ServerModels, path: tuple[str | int, ...]
+        self,
+        key: object,
+        position: FilePosition,
+        node: Node,
+        models: ServerModels,
+        path: tuple[str | int, ...],
     ) -> Iterator[ExposedPoint]:
         device, slash, tag = str(key).partition("/")
         if not isinstance(key, str) or not slash or "/" in tag:
-            self._faults.add((place, shown(key), "device/tag, or a pattern such as 'pump-*/speed'"))
+            self._faults.add((position, shown(key), "device/tag, or a pattern such as 'pump-*/speed'"))
             return
         if not isinstance(node, Mapping):
             self._faults.add((node.place, shown(plain(node)), "a mapping: at, type …"))
@@ -155,30 +174,34 @@ class Exposures:
         matched = list(self._matching(device, tag))
         if not matched and not self._is_written(key):
             found_text = f"{shown(key)}, which no tag matches"
-            self._faults.unmatched((place, found_text, "device/tag of a tag that is there"), device=device)
+            self._faults.unmatched((position, found_text, "device/tag of a tag that is there"), device=device)
         stride = node.items.get("stride")
         by = plain(stride) if stride is not None else 0
         model: Exposed | None = None
         for number, (owner, point) in enumerate(matched):
-            if model is None or by:  # without a stride all of them say the same
+            if model is None or by:  # without a stride, all points share one model
                 member = node
                 if number and isinstance(by, int):
                     member = _moved(node, number * by)
                     at = node.items.get("at")
                     last = None if at is None else plain(member.items["at"])
-                    if at is not None and (wrong := models.point.array_fault(plain(at), last)) is not None:
-                        found_text = f"{shown(last)} for {owner}/{point.tag}, {wrong[0]}"
-                        self._faults.add((at.place, found_text, f"fewer points, or {wrong[1]}"))
+                    if at is not None and (error := models.point.array_fault(plain(at), last)) is not None:
+                        found_text = f"{shown(last)} for {owner}/{point.tag}, {error[0]}"
+                        self._faults.add((at.place, found_text, f"fewer points, or {error[1]}"))
                         return
-                model, found = validate(models.point, member, plain(member), place)
-                for fault in found:
-                    self._faults.add(fault)
-                if model is None or found:
-                    return  # the others have the same fault
+                model, errors = validate(models.point, member, plain(member), position)
+                for point_error in errors:
+                    self._faults.add(point_error)
+                if model is None or errors:
+                    return  # the remaining points would have the same error
             if model.write and not point.writable:
-                where = node.places.get("write", place)
+                write_position = node.places.get("write", position)
                 self._faults.add(
-                    (where, f"write for {owner}/{point.tag}, which is read-only", "write: at the tag too")
+                    (
+                        write_position,
+                        f"write for {owner}/{point.tag}, which is read-only",
+                        "write: at the tag too",
+                    )
                 )
             yield ExposedPoint(device=owner, declared=point, model=model, path=path)
 
@@ -187,7 +210,9 @@ class Exposures:
         for name, spec in self._devices.items():
             if devices.fullmatch(name):
                 yield from (
-                    (one.device or name, one) for one in declared_points(spec.tags) if tags.fullmatch(one.tag)
+                    (point.device or name, point)
+                    for point in declared_points(spec.tags)
+                    if tags.fullmatch(point.tag)
                 )
 
 

@@ -29,10 +29,10 @@ class DeclaredSection(msgspec.Struct, frozen=True):
 
     def model(self) -> type[Model]:
         """Import the section's model. Raises `PluginFault`."""
-        where = f"feature {self.feature.name}"
-        model = loaded(where, lambda: self.feature.load(self.declared.model))
+        label = f"feature {self.feature.name}"
+        model = loaded(label, lambda: self.feature.load(self.declared.model))
         if not (isinstance(model, type) and issubclass(model, Model)):
-            raise PluginFault(f"{where} has {model!r} as the model of '{self.key}', expected a Model")
+            raise PluginFault(f"{label} has {model!r} as the model of '{self.key}', expected a Model")
         return model
 
 
@@ -68,7 +68,9 @@ def top_level_keys() -> TopLevelKeys:
         single=tuple(in_order([*HOST_SINGLE, *(key for key in sections if key not in listed)])),
         listed=(*HOST_LISTED, *listed),
         unusable=tuple(features().unusable_sections),
-        broken_packages=tuple(why for name, why in features().unusable.items() if name not in SHIPPED_NAMES),
+        broken_packages=tuple(
+            reason for name, reason in features().unusable.items() if name not in SHIPPED_NAMES
+        ),
     )
 
 

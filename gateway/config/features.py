@@ -20,7 +20,7 @@ HOST_SINGLE: Final = ("version", "gateway", "include", "http", "journal", "conso
 HOST_NAMED: Final = ("links", "scan", "templates", "devices", "uplinks")
 HOST_LISTED: Final = ("publish", "commands", "expose", "bridge")
 HOST_SECTIONS: Final = (*HOST_SINGLE, *HOST_NAMED, *HOST_LISTED)
-"""The top-level keys that belong to no feature: written once, mappings of names, and lists."""
+"""The top-level keys that belong to no feature: single sections, mappings of names, and lists."""
 SHIPPED_NAMES: Final = frozenset(package.rpartition(".")[2] for package in SHIPPED_FEATURES)
 
 
@@ -41,7 +41,7 @@ class InstalledFeature(msgspec.Struct, frozen=True):
 
 
 class Features(msgspec.Struct, frozen=True):
-    """The result of the search."""
+    """The usable and unusable features of this installation."""
 
     usable: tuple[InstalledFeature, ...]  # each after those that it requires
     unusable: Mapping[str, str]  # the reason, by the feature's name
@@ -104,33 +104,33 @@ def _sources() -> Iterator[tuple[str, str, Callable[[], Feature]]]:
     for package in SHIPPED_FEATURES:
         yield _name_of(package), package, partial(_load_shipped, package)
     for entry in sorted(entry_points(group=ENTRY_POINTS), key=lambda entry: entry.name):
-        where = f"feature {entry.name} of {package_name(entry)}"
+        label = f"feature {entry.name} of {package_name(entry)}"
         if entry.name in names:
-            yield where, "", partial(_refuse_duplicate, where)
+            yield label, "", partial(_refuse_duplicate, label)
             continue
         names.add(entry.name)
         package = entry.module.rpartition(".")[0]
-        yield entry.name, package, partial(_load_installed, where, entry)
+        yield entry.name, package, partial(_load_installed, label, entry)
 
 
-def _load_installed(where: str, entry: EntryPoint) -> Feature:
+def _load_installed(label: str, entry: EntryPoint) -> Feature:
     """Load the feature of another package, and validate the types of its fields."""
-    feature = loaded_plugin(where, entry.load, Feature, CONTRACT)
+    feature = loaded_plugin(label, entry.load, Feature, CONTRACT)
     try:
         return msgspec.convert(msgspec.to_builtins(feature), Feature)
     except (msgspec.ValidationError, TypeError) as error:
-        raise PluginFault(f"{where} has an invalid declaration: {error}") from error
+        raise PluginFault(f"{label} has an invalid declaration: {error}") from error
 
 
 def _load_shipped(package: str) -> Feature:
-    where, module = f"feature {_name_of(package)}", f"{package}.feature"
-    if loaded(where, lambda: find_spec(package) and find_spec(module)) is None:
-        raise PluginFault(f"{where} is not installed: {package.replace('.', '/')} is missing")
-    return loaded_plugin(where, lambda: import_module(module).FEATURE, Feature, CONTRACT)
+    label, module = f"feature {_name_of(package)}", f"{package}.feature"
+    if loaded(label, lambda: find_spec(package) and find_spec(module)) is None:
+        raise PluginFault(f"{label} is not installed: {package.replace('.', '/')} is missing")
+    return loaded_plugin(label, lambda: import_module(module).FEATURE, Feature, CONTRACT)
 
 
-def _refuse_duplicate(where: str) -> Feature:
-    raise PluginFault(f"{where} has the name of another feature")
+def _refuse_duplicate(label: str) -> Feature:
+    raise PluginFault(f"{label} has the name of another feature")
 
 
 def _in_order(candidates: Mapping[str, InstalledFeature]) -> dict[str, InstalledFeature]:

@@ -1,4 +1,4 @@
-"""The files of one configuration, read and joined into one tree of sections."""
+"""Reads the files of a configuration and merges them into one tree of sections."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ _WILD: Final = frozenset("*?[")
 
 
 def main_file(path: Path) -> Path:
-    """`path`, or its gateway.yaml where it is a directory."""
+    """Return `path`, or the gateway.yaml in it if it is a directory."""
     return path / MAIN_FILE if path.is_dir() else path
 
 
 def read_files(
-    path: Path, faults: Collector, taken: list[Path] | None = None, sources: Sources | None = None
+    path: Path, errors: Collector, paths_read: list[Path] | None = None, sources: Sources | None = None
 ) -> Mapping:
-    """The main file with everything it includes. Raises `ConfigError` where the main file cannot be read.
+    """Read the main file and everything it includes. Raise `ConfigError` if the main file cannot be read.
 
-    `taken` gets the path of every file that was read, `sources` what was in it.
+    The path of each file is appended to `paths_read`, and its content is recorded in `sources`.
     """
     sources = Sources() if sources is None else sources
-    files = _Files(faults, [] if taken is None else taken, sources)
+    files = _Files(errors, [] if paths_read is None else paths_read, sources)
     try:
         data = sources.read(path, may_be_pipe=path.name != MAIN_FILE)  # as in `gateway check /dev/stdin`
     except OSError as error:
@@ -45,52 +45,52 @@ def read_files(
 
 
 class _Files:
-    def __init__(self, faults: Collector, taken: list[Path], sources: Sources) -> None:
-        self._faults = faults
+    def __init__(self, errors: Collector, paths_read: list[Path], sources: Sources) -> None:
+        self._faults = errors
         self._sources = sources
-        self._taken = taken
+        self._taken = paths_read
         self._seen: set[Path] = set()
         self._keys: TopLevelKeys = top_level_keys()
         self.root = Mapping(FilePosition("", 1, 1))
 
     def take(self, path: Path, data: bytes) -> None:
-        """One file and, after it, those it includes."""
+        """Merge one file into the tree, then the files that it includes."""
         self._seen.add(_identity(path))
         self._taken.append(path)
-        known = self._sources.unchanged(path, data)
-        node, faults = read(data, str(path)) if known is None else (known, [])
-        self._faults.read(faults)
+        cached = self._sources.unchanged(path, data)
+        node, parse_errors = read(data, str(path)) if cached is None else (cached, [])
+        self._faults.read(parse_errors)
         if not self._seen - {_identity(path)}:
             self.root.place = FilePosition(str(path), 1, 1)
-        if node is None and faults:
+        if node is None and parse_errors:
             self._faults.is_readable = False
             return
         if not isinstance(node, Mapping):
             found = "an empty file" if node is None or is_null(node) else _shape(node)
-            place = FilePosition(str(path), 1, 1) if node is None else node.place
-            self._faults.unreadable((place, found, f"sections: {', '.join(self._keys.known)}"))
+            position = FilePosition(str(path), 1, 1) if node is None else node.place
+            self._faults.unreadable((position, found, f"sections: {', '.join(self._keys.known)}"))
             return
         if LEFT_OUT.encode() in data:
             _warn_of_left_out(node, self._faults)
-        if known is None:
+        if cached is None:
             refuse_variables(node, self._faults)
-            if not faults:
+            if not parse_errors:
                 self._sources.remember(path, node)
         for key, child in node.items.items():
             self._section(str(key), node.places[key], child)
         if "include" in node.items:
             self._include(node.items["include"], path.parent)
 
-    def _section(self, key: str, place: FilePosition, node: Node) -> None:
+    def _section(self, key: str, position: FilePosition, node: Node) -> None:
         if key == "include":
             return
-        if key in self._keys.unusable:  # its shape is unknown
-            self._collection(key, place, node)
+        if key in self._keys.unusable:  # the structure of an unusable feature's section is unknown
+            self._collection(key, position, node)
         elif key in self._keys.single:
-            self._once(self.root, key, place, node, key)
+            self._once(self.root, key, position, node, key)
         elif key in HOST_NAMED:
             if isinstance(node, Mapping):
-                section = self._collection(key, place, Mapping(node.place))
+                section = self._collection(key, position, Mapping(node.place))
                 assert isinstance(section, Mapping)
                 for name, child in node.items.items():
                     self._once(section, name, node.places[name], child, f"{key}.{name}")
@@ -98,7 +98,7 @@ class _Files:
                 self._faults.add((node.place, _shape(node), "a mapping of names"))
         elif key in self._keys.listed:
             if isinstance(node, Sequence):
-                section = self._collection(key, place, Sequence(node.place))
+                section = self._collection(key, position, Sequence(node.place))
                 assert isinstance(section, Sequence)
                 section.items.extend(node.items)
             elif not is_null(node):
@@ -109,19 +109,19 @@ class _Files:
                 expected += (
                     f"; it may belong to a feature that is broken: {'; '.join(self._keys.broken_packages)}"
                 )
-            self._faults.add((place, f"unknown section '{clip(key)}'", expected))
+            self._faults.add((position, f"unknown section '{clip(key)}'", expected))
 
-    def _collection(self, key: str, place: FilePosition, empty: Node) -> Node:
+    def _collection(self, key: str, position: FilePosition, empty: Node) -> Node:
         if key not in self.root.items:
-            self.root.put(key, place, empty)
+            self.root.put(key, position, empty)
         return self.root.items[key]
 
-    def _once(self, section: Mapping, key: str | int, place: FilePosition, node: Node, name: str) -> None:
+    def _once(self, section: Mapping, key: str | int, position: FilePosition, node: Node, name: str) -> None:
         if key in section.items:
             first = section.places[key]
-            self._faults.add((place, f"{clip(name)} again", f"it once (first: {first})"))
+            self._faults.add((position, f"{clip(name)} again", f"it once (first: {first})"))
         else:
-            section.put(key, place, node)
+            section.put(key, position, node)
 
     def _include(self, node: Node, directory: Path) -> None:
         items = node.items if isinstance(node, Sequence) else [node]
@@ -136,67 +136,71 @@ class _Files:
             else:
                 self._faults.add((item.place, _shape(item), "a list of files, such as [devices/*.yaml]"))
 
-    def _include_one(self, pattern: str, place: FilePosition, directory: Path) -> None:
+    def _include_one(self, pattern: str, position: FilePosition, directory: Path) -> None:
         if _WILD & set(pattern):
-            paths = self._glob(pattern, place, directory)
+            paths = self._glob(pattern, position, directory)
         else:
             paths = [directory / pattern]
         for path in paths:
             if _identity(path) in self._seen:
                 continue
             if len(self._seen) >= FILES_MAX:
-                self._faults.add((place, f"more than {FILES_MAX} files", "fewer, larger files"))
+                self._faults.add((position, f"more than {FILES_MAX} files", "fewer, larger files"))
                 return
             try:
                 data = self._sources.read(path)
             except OSError as error:
                 self._faults.unreadable(
-                    (place, f"{shown(pattern)}, which cannot be read ({error.strerror})", "a readable file")
+                    (
+                        position,
+                        f"{shown(pattern)}, which cannot be read ({error.strerror})",
+                        "a readable file",
+                    )
                 )
                 self._seen.add(_identity(path))
                 continue
             self.take(path, data)
 
-    def _glob(self, pattern: str, place: FilePosition, directory: Path) -> list[Path]:
+    def _glob(self, pattern: str, position: FilePosition, directory: Path) -> list[Path]:
         try:
             paths = self._sources.matches(directory, pattern)
         except (ValueError, NotImplementedError, OSError) as error:
             self._faults.add(
-                (place, shown(pattern), f"a pattern such as devices/*.yaml ({clip(str(error))})")
+                (position, shown(pattern), f"a pattern such as devices/*.yaml ({clip(str(error))})")
             )
             return []
         if not paths:
             self._faults.warn(
-                (place, f"{shown(pattern)}, which no file matches", "a pattern that matches files")
+                (position, f"{shown(pattern)}, which no file matches", "a pattern that matches files")
             )
         return paths
 
 
-def refuse_variables(node: Node, faults: Collector) -> None:
-    """Say where a text has `${…}` in it: nothing is filled in from outside."""
+def refuse_variables(node: Node, errors: Collector) -> None:
+    """Report an error for each string that contains `${…}`. Variable substitution is not supported."""
     if isinstance(node, Mapping):
         for child in node.items.values():
-            refuse_variables(child, faults)
+            refuse_variables(child, errors)
     elif isinstance(node, Sequence):
         for child in node.items:
-            refuse_variables(child, faults)
+            refuse_variables(child, errors)
     elif isinstance(node.value, str) and "${" in node.value:
-        faults.add(
+        errors.add(
             (
                 node.place,
                 "a ${…} variable",
                 "the value itself; a secret is named by its file, such as password_file",
             )
         )
-        faults.silence(node.place)
+        errors.silence(node.place)
 
 
-def _warn_of_left_out(node: Node, faults: Collector) -> None:
+def _warn_of_left_out(node: Node, errors: Collector) -> None:
     if not isinstance(node, Scalar):
         for child in node.items.values() if isinstance(node, Mapping) else node.items:
-            _warn_of_left_out(child, faults)
+            _warn_of_left_out(child, errors)
     elif isinstance(node.value, str) and LEFT_OUT in node.value:
-        faults.warn((node.place, f"{LEFT_OUT}, from a backup without secrets", "the secret: enter it again"))
+        errors.warn((node.place, f"{LEFT_OUT}, from a backup without secrets", "the secret: enter it again"))
 
 
 def _shape(node: Node) -> str:
@@ -206,8 +210,8 @@ def _shape(node: Node) -> str:
 
 
 def _identity(path: Path) -> Path:
-    """One name for one file, so that each is read once."""
+    """Return the canonical path of a file, so that each file is read only once."""
     try:
         return path.resolve()
-    except (OSError, RuntimeError):  # a loop of symbolic links; reading it will say so
+    except (OSError, RuntimeError):  # symbolic link loop; the error is reported when the file is read
         return path.absolute()

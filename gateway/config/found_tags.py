@@ -1,7 +1,8 @@
-"""Tags that a driver finds at a device with `match` or `watch: health`, and that the gateway writes down.
+"""Discovered tags: tags that a driver finds on a device with `match` or `watch: health`.
 
-They are in `found/DEVICE.yaml` of the state directory, so that a configuration is known before a device
-answers. They count as if they stood among the tags of the device; there the configuration can add to them.
+The gateway stores them in `found/DEVICE.yaml` in the state directory, so that the configuration is complete
+before the device responds. They are treated like the device's configured tags, and the configuration can add
+settings to them.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ WATCH: Final = "watch"
 DIRECTORY: Final = "found"
 TAGS: Final = "tags"
 GONE: Final = "gone"
-_NAMED: Final = 3  # tags in a message; the others are counted
+_NAMED: Final = 3  # maximum tags named in a message; the rest are only counted
 _HEAD: Final = """\
 # The tags that the gateway found at {device}. It writes this file anew when there are others.
 # Change a tag in the configuration: `tags: {{NAME: {{unit: bar}}}}`; `tags: {{NAME: null}}` leaves it out.
@@ -35,32 +36,32 @@ _HEAD: Final = """\
 """
 
 TagKeys = dict[str, dict[str, Any]]
-"""Name → what users would write of the tag."""
+"""Tag name → its settings, as they would appear in the configuration."""
 
 
 class Found(msgspec.Struct, frozen=True):
-    """What one device has, and what it had before."""
+    """The discovered tags of one device: current ones, and those that have disappeared."""
 
     tags: TagKeys = {}
     gone: TagKeys = {}
 
     def now(self, tags: Iterable[tuple[str, dict[str, Any]]]) -> Found:
-        """After looking again: `tags` with the names that they should have.
+        """Return the state after a new discovery, given `tags` as (preferred name, settings) pairs.
 
-        A tag keeps its name as long as its address (`at`) or its name is the same.
+        A tag keeps its name as long as its address (`at`) or its name is unchanged.
         """
-        known = {**self.gone, **self.tags}
-        names = {keys["at"]: name for name, keys in known.items()}
-        found = list(tags)
-        there = {names[keys["at"]] for _, keys in found if keys["at"] in names}
+        previous = {**self.gone, **self.tags}
+        names = {keys["at"]: name for name, keys in previous.items()}
+        discovered = list(tags)
+        kept_names = {names[keys["at"]] for _, keys in discovered if keys["at"] in names}
         result: TagKeys = {}
-        for wanted, keys in found:
-            name = names.get(keys["at"]) or free_name(wanted, {*there, *result})
+        for preferred, keys in discovered:
+            name = names.get(keys["at"]) or free_name(preferred, {*kept_names, *result})
             result[name] = keys
-        return Found(result, {name: keys for name, keys in known.items() if name not in result})
+        return Found(result, {name: keys for name, keys in previous.items() if name not in result})
 
     def text(self, device: str) -> bytes:
-        """As its file has it."""
+        """Serialise the tags as the content of the device's file."""
         lines = [_HEAD.format(device=device)]
         for section, tags in ((TAGS, self.tags), (GONE, self.gone)):
             if tags:
@@ -69,50 +70,53 @@ class Found(msgspec.Struct, frozen=True):
         return "".join(lines).encode()
 
 
-def free_name(wanted: str, taken: Iterable[str]) -> str:
-    """`wanted`, or with a number behind it."""
-    name, count = wanted, 1
-    while name in taken:
+def free_name(preferred: str, used_names: Iterable[str]) -> str:
+    """Return the preferred name, with a numeric suffix if it is already in use."""
+    name, count = preferred, 1
+    while name in used_names:
         count += 1
-        name = f"{wanted}-{count}"
+        name = f"{preferred}-{count}"
     return name
 
 
 def file_of(directory: Path, device: str) -> Path:
-    """`directory`: the gateway's state."""
+    """Return the path of a device's discovered tags file in the state directory `directory`."""
     return directory / DIRECTORY / f"{device}.yaml"
 
 
 def read_found(data: bytes) -> Found:
-    """What a file has; nothing where it cannot be read, as the device is asked again then."""
+    """Parse a discovered tags file. Invalid content gives an empty result, as discovery then runs again."""
     node, _ = read(data, "")
     sections = plain(node) if isinstance(node, Mapping) else {}
     return Found(*(_sound(sections.get(section)) for section in (TAGS, GONE)))
 
 
 def _sound(tags: object) -> TagKeys:
-    given = tags if isinstance(tags, dict) else {}
+    entries = tags if isinstance(tags, dict) else {}
     return {
         str(name): keys
-        for name, keys in given.items()
+        for name, keys in entries.items()
         if isinstance(keys, dict) and isinstance(keys.get("at"), str)
     }
 
 
 class FoundTags:
-    """Those of one configuration."""
+    """The discovered tags of all devices in a configuration."""
 
     def __init__(self, state: Path | None, tried: MappingOf[str, bytes], sources: Sources) -> None:
-        """`state`: the gateway's state directory. `tried`: files by device that are not written yet."""
+        """`state` is the gateway's state directory.
+
+        `tried` maps devices to file contents that are not yet saved.
+        """
         self._state: Final = state
         self._tried: Final = tried
         self._sources: Final = sources
-        self.names: Final[dict[str, frozenset[str]]] = {}  # by device
-        self.files: Final[dict[str, str]] = {}  # by device
-        self.awaited: Final[dict[str, FilePosition]] = {}  # devices at which nobody has looked yet
+        self.names: Final[dict[str, frozenset[str]]] = {}  # names of discovered tags, by device
+        self.files: Final[dict[str, str]] = {}  # path of the discovered tags file, by device
+        self.awaited: Final[dict[str, FilePosition]] = {}  # devices whose tags have not been discovered yet
 
-    def add_to(self, root: Mapping, faults: Collector) -> None:
-        """Put them among the tags of their devices. What is wrong with them is left out, with a warning."""
+    def add_to(self, root: Mapping, errors: Collector) -> None:
+        """Merge the discovered tags into their devices' tags. Invalid ones are skipped with a warning."""
         devices, templates = root.items.get("devices"), root.items.get("templates")
         if self._state is None or not isinstance(devices, Mapping):
             return
@@ -122,19 +126,25 @@ class FoundTags:
             use = node.items.get("use")
             template = _child(templates, None if use is None else plain(use))
             if _finds_tags(node) or _finds_tags(template):
-                faults.growing.add(name)
-                found = self._read(name, devices.places[name], faults)
-                if found is None:
+                errors.growing.add(name)
+                discovered = self._read(name, devices.places[name], errors)
+                if discovered is None:
                     self.awaited[name] = devices.places[name]
-                own = node.items.get(TAGS)
-                if own is None or is_null(own) or isinstance(own, Mapping):
+                tags_node = node.items.get(TAGS)
+                if tags_node is None or is_null(tags_node) or isinstance(tags_node, Mapping):
                     device = devices.items[name] = without(node)
-                    said = own if isinstance(own, Mapping) else Mapping(node.place)
-                    place = node.places.get(TAGS, devices.places[name])
-                    device.put(TAGS, place, self._together(name, found, said, _child(template, TAGS), faults))
+                    configured = tags_node if isinstance(tags_node, Mapping) else Mapping(node.place)
+                    position = node.places.get(TAGS, devices.places[name])
+                    device.put(
+                        TAGS,
+                        position,
+                        self._together(name, discovered, configured, _child(template, TAGS), errors),
+                    )
 
-    def _read(self, device: str, place: FilePosition, faults: Collector) -> Mapping | None:
-        """The tags of a device; None where nobody has looked for them."""
+    def _read(self, device: str, position: FilePosition, errors: Collector) -> Mapping | None:
+        """Read a device's discovered tags, or return None if none have been stored or
+        the file is unreadable.
+        """
         assert self._state is not None
         path = file_of(self._state, device)
         data = self._tried.get(device)
@@ -145,65 +155,77 @@ class FoundTags:
                 data = self._sources.read(path)
             except OSError as error:
                 expected = "a readable file; the tags are looked for again"
-                faults.leave_out((place, f"{path}, which cannot be read ({error.strerror})", expected))
+                errors.leave_out((position, f"{path}, which cannot be read ({error.strerror})", expected))
                 return None
         self.files[device] = str(path)
-        faults.lenient.add(str(path))
-        root, wrong = read(data, str(path))
-        faults.read(wrong)
-        if wrong or not isinstance(root, Mapping):
+        errors.lenient.add(str(path))
+        root, parse_errors = read(data, str(path))
+        errors.read(parse_errors)
+        if parse_errors or not isinstance(root, Mapping):
             return None
-        gone = _child(root, GONE)
-        if gone.items:
-            found = f"{_listed([*map(str, gone.items)])} of {device}, no longer at the device"
-            faults.warn((gone.place, found, "these lines deleted, unless they come back"))
-        return merged(gone, _child(root, TAGS))
+        missing_tags = _child(root, GONE)
+        if missing_tags.items:
+            found = f"{_listed([*map(str, missing_tags.items)])} of {device}, no longer at the device"
+            errors.warn((missing_tags.place, found, "these lines deleted, unless they come back"))
+        return merged(missing_tags, _child(root, TAGS))
 
     def _together(
-        self, device: str, found: Mapping | None, own: Mapping, template: Mapping, faults: Collector
+        self,
+        device: str,
+        discovered: Mapping | None,
+        configured: Mapping,
+        template: Mapping,
+        errors: Collector,
     ) -> Mapping:
-        """`own` and `template`: tags that the configuration has."""
-        known = {*template.items, *(() if found is None else found.items)}
-        waiting = [key for key, tag in own.items.items() if key not in known and not _has_source(tag)]
-        if found is None:
-            found = Mapping(own.place)
+        """Merge a device's discovered tags with its configured tags.
+
+        `template` holds the tags of its template.
+        """
+        known_names = {*template.items, *(() if discovered is None else discovered.items)}
+        waiting = [
+            key for key, tag in configured.items.items() if key not in known_names and not _has_source(tag)
+        ]
+        if discovered is None:
+            discovered = Mapping(configured.place)
         else:
             for key in waiting:
-                if not is_null(own.items[key]):
-                    hint = did_you_mean(str(key), map(str, known))
+                if not is_null(configured.items[key]):
+                    hint = did_you_mean(str(key), map(str, known_names))
                     text = f"tag {key}, which {device} does not have"
-                    faults.leave_out((own.places[key], text, f"one that is there, or `at`{hint}"))
-        own = without(own, *waiting)
-        addressed = {key for key, tag in own.items.items() if isinstance(tag, Mapping) and "at" in tag.items}
-        tags = merged(found, own)
+                    errors.leave_out((configured.places[key], text, f"one that is there, or `at`{hint}"))
+        configured = without(configured, *waiting)
+        addressed = {
+            key for key, tag in configured.items.items() if isinstance(tag, Mapping) and "at" in tag.items
+        }
+        tags = merged(discovered, configured)
         self.names[device] = frozenset(
-            str(key) for key in found.items if key in tags.items and key not in addressed
+            str(key) for key in discovered.items if key in tags.items and key not in addressed
         )
         return tags
 
 
 def origins(devices: Iterable[DeviceSpec]) -> Iterator[str]:
-    """Where found tags come from, a line for each device that has any."""
-    for one in devices:
-        if one.found:
-            count = len(one.found)
+    """Yield one line for each device with discovered tags, giving their number and their file."""
+    for device in devices:
+        if device.found:
+            count = len(device.found)
             tags = counted(count, "tag")
-            yield f"{one.name}: {tags} found at the device, as written down in {one.found_in}"
+            yield f"{device.name}: {tags} found at the device, as written down in {device.found_in}"
 
 
 def _finds_tags(device: Mapping) -> bool:
-    watch = device.items.get(WATCH)  # other drivers watch other things, with keys of their own
+    watch = device.items.get(WATCH)  # other drivers use `watch` with different values and meanings
     return MATCH in device.items or (watch is not None and plain(watch) == "health")
 
 
 def _has_source(tag: Node) -> bool:
-    """Whether it says where its value comes from."""
+    """Return whether a tag specifies the source of its value, with `at` or `expr`."""
     return isinstance(tag, Mapping) and ("at" in tag.items or "expr" in tag.items)
 
 
 def _child(node: Node | None, key: Any) -> Mapping:
-    found = node.items.get(key) if isinstance(node, Mapping) and isinstance(key, str) else None
-    return found if isinstance(found, Mapping) else Mapping(FilePosition("", 1, 1))
+    child = node.items.get(key) if isinstance(node, Mapping) and isinstance(key, str) else None
+    return child if isinstance(child, Mapping) else Mapping(FilePosition("", 1, 1))
 
 
 def _listed(names: list[str]) -> str:

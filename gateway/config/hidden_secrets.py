@@ -31,23 +31,23 @@ def hide_secrets(text: str, instead: Callable[[str], str]) -> str:
 
 def assigned_secrets(text: str) -> Iterator[Span]:
     """Yield the values in `password: …`, `token=…` and the like."""
-    return (found.span(1) for found in _ASSIGNED.finditer(text))
+    return (match.span(1) for match in _ASSIGNED.finditer(text))
 
 
 def url_secrets(text: str, *, every_parameter: bool = False) -> Iterator[Span]:
     """Yield the passwords of URLs, logins without a password, and parameters such as `sig` and `key`."""
     if "://" not in text:
         return
-    for found in _LOGIN.finditer(text):
-        yield found.span(1 if found[1] else 2)
-    for found in _PARAMETER.finditer(text, text.index("://")):
-        if every_parameter or _SECRET_PARAMETER.fullmatch(found[1]):
-            yield found.span(2)
+    for match in _LOGIN.finditer(text):
+        yield match.span(1 if match[1] else 2)
+    for match in _PARAMETER.finditer(text, text.index("://")):
+        if every_parameter or _SECRET_PARAMETER.fullmatch(match[1]):
+            yield match.span(2)
 
 
 def web_paths(text: str) -> Iterator[Span]:
     """Yield the path and query of each HTTP URL, for text in which any URL may be a webhook."""
-    return (found.span(1) for found in _WEB_PATH.finditer(text))
+    return (match.span(1) for match in _WEB_PATH.finditer(text))
 
 
 def values_of_keys(text: str, keys: Collection[str]) -> Iterator[Span]:
@@ -67,9 +67,9 @@ def values_of_keys(text: str, keys: Collection[str]) -> Iterator[Span]:
             continue
         nested_in = None
         position = 0
-        while found := pattern.search(line[0], position):
-            position = found.end()
-            value, start = line[0][found.end() :].rstrip(), line.start() + found.end()
+        while match := pattern.search(line[0], position):
+            position = match.end()
+            value, start = line[0][match.end() :].rstrip(), line.start() + match.end()
             if not value or value[0] in "|>#":
                 nested_in = indent + 2 * content.startswith("- ")
                 continue
@@ -78,7 +78,7 @@ def values_of_keys(text: str, keys: Collection[str]) -> Iterator[Span]:
             elif value[0] in "{[\"'":  # it may continue on the next lines
                 nested_in = indent
             else:
-                value = re.split(r"\s#|[,}]" if "{" in line[0][: found.start()] else r"\s#", value)[0]
+                value = re.split(r"\s#|[,}]" if "{" in line[0][: match.start()] else r"\s#", value)[0]
             position += len(value)
             if value.strip():
                 yield start, start + len(value.rstrip())
@@ -97,9 +97,9 @@ def merge_spans(spans: Iterable[Span]) -> list[Span]:
 
 def replace_spans(text: str, spans: Iterable[Span], instead: Callable[[str], str]) -> str:
     """Replace each span with `instead(its text)`. The spans are sorted and do not overlap."""
-    pieces: list[str] = []
+    parts: list[str] = []
     position = 0
     for start, end in spans:
-        pieces += text[position:start], instead(text[start:end])
+        parts += text[position:start], instead(text[start:end])
         position = end
-    return "".join([*pieces, text[position:]])
+    return "".join([*parts, text[position:]])

@@ -1,4 +1,4 @@
-"""The section `ignored` of a map for documents: the places that it deliberately does not carry over."""
+"""The `ignored` section of a document map: field paths that are deliberately not mapped."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ def _place(text: str) -> str:
 
 def _places(value: object) -> tuple[str, ...]:
     is_text = isinstance(value, str | int) and not isinstance(value, bool)
-    places = tuple(str(value).split()) if is_text else ()
-    if not places:
+    paths = tuple(str(value).split()) if is_text else ()
+    if not paths:
         raise fault(shown(value), "places, separated by spaces")
-    return tuple(map(_place, places))
+    return tuple(map(_place, paths))
 
 
 def _texts(value: object) -> tuple[str, ...]:
@@ -44,7 +44,7 @@ Places = Annotated[Any, PlainValidator(_places)]  # tuple[str, ...]
 
 
 class IgnoredPlaces(Model):
-    """Places that a map does not carry over for one reason. It has no effect on what the map writes."""
+    """Field paths that a map omits for one stated reason. This has no effect on the map's output."""
 
     at: Places = Field(description="Places, separated by spaces. Each includes everything in it.")
     parts: Places = Field((), description="Only these parts of each place, such as components.")
@@ -56,22 +56,22 @@ class IgnoredPlaces(Model):
 
     def patterns(self) -> list[str]:
         """Return the text of each `PlacePattern`."""
-        return [f"{place}.{part}" for place in self.at for part in self.parts] or list(self.at)
+        return [f"{path}.{part}" for path in self.at for part in self.parts] or list(self.at)
 
 
-def read_ignored(root: Mapping, faults: Collector) -> tuple[IgnoredPlaces, ...]:
-    """Return the valid entries of a map or a file of shapes, and add the others to `faults`."""
+def read_ignored(root: Mapping, errors: Collector) -> tuple[IgnoredPlaces, ...]:
+    """Return the valid entries of a map or a file of shapes, and add the others to `errors`."""
     node = root.items.get(SECTION)
     if node is None:
         return ()
     if not isinstance(node, List):
-        faults.add((node.place, shown(plain(node)), f"{SECTION}: [{{at: PLACES, why: TEXT}}, …]"))
+        errors.add((node.place, shown(plain(node)), f"{SECTION}: [{{at: PLACES, why: TEXT}}, …]"))
         return ()
     entries = []
     for item in node.items:
-        entry, found = validate(IgnoredPlaces, item, plain(item), item.place)
-        for one in found:
-            faults.add(one)
-        if entry is not None and not found:
+        entry, entry_errors = validate(IgnoredPlaces, item, plain(item), item.place)
+        for error in entry_errors:
+            errors.add(error)
+        if entry is not None and not entry_errors:
             entries.append(entry)
     return tuple(entries)

@@ -1,4 +1,4 @@
-"""Finds the secrets that are written in a YAML file of the configuration, by the marks of the models."""
+"""Finds inline secrets in a YAML configuration file, using the secret annotations of the models."""
 
 from __future__ import annotations
 
@@ -74,9 +74,9 @@ def find_parsed_secrets(text: str, kinds: Kinds) -> list[InlineSecret]:
 
 
 def find_suspects(text: str, kinds: Kinds) -> list[InlineSecret]:
-    """Return `find_secrets`, and whatever else follows a word such as `password`.
+    """Return the results of `find_secrets`, plus anything else that follows a word such as `password`.
 
-    For text that people read, where hiding too much costs little.
+    Use this for text shown to users, where hiding too much does little harm.
     """
     return _merge([*find_secrets(text, kinds), *(InlineSecret(*span) for span in assigned_secrets(text))])
 
@@ -108,13 +108,13 @@ def _commented_webhooks(text: str, comments: str, parsed: Parsed) -> list[Span]:
     paths = list(web_paths(comments))
     if not paths:
         return []
-    places = [line.span() for line in _LINE.finditer(text) if "hook" in line[0].lower()]
+    regions = [line.span() for line in _LINE.finditer(text) if "hook" in line[0].lower()]
     roots = [root for root in parsed.documents if isinstance(root, Branch) and root.is_mapping]
     keys = [key for root in roots for key in root.items[::2] if isinstance(key, Leaf)]
     for key, end in zip(keys, [*(key.start for key in keys[1:]), len(text)], strict=False):
         if _has_webhooks((key.value,)) and "hook" in text[key.start : end].lower():
-            places.append((key.start, end))
-    return [path for path in paths if any(start <= path[0] < end for start, end in places)]
+            regions.append((key.start, end))
+    return [path for path in paths if any(start <= path[0] < end for start, end in regions)]
 
 
 def _merge(secrets: list[InlineSecret]) -> list[InlineSecret]:
@@ -186,8 +186,8 @@ class _Search:
             return _BY_NAME
         if _has_webhooks(path):
             keys = [key for model in shape.models for key in fields_of(model)]
-            for meant in get_close_matches(name.lower(), keys, n=1, cutoff=0.8):
-                return self._marked.get(meant, _UNKNOWN)
+            for closest_key in get_close_matches(name.lower(), keys, n=1, cutoff=0.8):
+                return self._marked.get(closest_key, _UNKNOWN)
         return _UNKNOWN
 
     def _leaf(self, leaf: Leaf, shape: Shape, path: tuple[str, ...]) -> None:
@@ -217,7 +217,7 @@ class _Search:
 
 
 def _has_webhooks(path: tuple[str, ...]) -> bool:
-    """Return whether a place is in a section in which any stray URL may be a webhook."""
+    """Return whether a field path is in a section in which any stray URL may be a webhook."""
     if not path:
         return False
     installed = features()
@@ -234,7 +234,7 @@ def _fits(node: Leaf | Branch, shape: Shape) -> bool:
 
 
 def _parts(text: str, shape: Shape) -> Iterator[Span]:
-    """Yield the secrets within a scalar that is no secret as a whole."""
+    """Yield the spans of secrets embedded in a scalar that is not itself a secret."""
     yield from url_secrets(text, every_parameter=isinstance(shape.mark, SecretInUrl))
     if isinstance(shape.mark, SecretInUrl) and (login := _BARE_LOGIN.match(text)):
         yield login.span(1)

@@ -1,4 +1,6 @@
-"""Which extra of pyproject.toml brings a library, and how a missing one gets onto this gateway."""
+"""Maps optional libraries to their extras in pyproject.toml, and builds installation
+hints for missing ones.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +12,9 @@ from pathlib import Path
 from typing import Final
 
 Libraries = Mapping[str, tuple[str, str]]
-"""Module → its package, and the extra that has it."""
+"""Module name → (package name, extra that provides it)."""
 
-LIBRARIES: Final[Libraries] = {  # those of drivers are in drivers/kinds.py
+LIBRARIES: Final[Libraries] = {  # the libraries of drivers are listed in drivers/kinds.py
     "joserfc": ("joserfc", "openid"),
     "grpc": ("grpcio", "storage"),
     "grpc_health": ("grpcio-health-checking", "storage"),
@@ -28,14 +30,16 @@ LIBRARIES: Final[Libraries] = {  # those of drivers are in drivers/kinds.py
 
 
 def lacking(module: str, *, package: str, extra: str) -> tuple[str, str] | None:
-    """(found, expected) if the module is not installed. Does not import it."""
+    """Return (found, expected) texts if the module is not installed, otherwise None. Does not import it."""
     if importlib.util.find_spec(module) is not None:
         return None
     return f"no package {package}", f"the extra {extra}: {how_to_install(extra)}"
 
 
 def what_to_install(module: str | None, among: Libraries = LIBRARIES) -> str | None:
-    """As `lacking`, in one sentence. None if the module's library is installed, or no extra has it."""
+    """Return the result of `lacking` as one sentence, or None if the library is installed or no extra
+    provides it.
+    """
     library = (module or "").partition(".")[0]
     if library not in among:
         return None
@@ -45,7 +49,7 @@ def what_to_install(module: str | None, among: Libraries = LIBRARIES) -> str | N
 
 
 def how_to_install(*extras: str) -> str:
-    """What brings these extras to this installation of the gateway."""
+    """Return instructions for adding these extras to this installation of the gateway."""
     names = ",".join(extras)
     # dpkg would not know files that pip added, and a release would not start with them.
     if any(Path(sys.prefix, name).exists() for name in ("launcher.py", "release.json")):

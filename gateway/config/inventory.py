@@ -1,4 +1,4 @@
-"""Which files a configuration consists of, and which of those it names hold secrets."""
+"""Lists the files that make up a configuration and the files that it refers to, noting which hold secrets."""
 
 from __future__ import annotations
 
@@ -21,45 +21,45 @@ from gateway.core.errors import ConfigError, PathPart
 
 
 class NamedFile(msgspec.Struct, frozen=True, kw_only=True):
-    """A file that the configuration names: a certificate, a password."""
+    """A file that the configuration refers to, such as a certificate or a password file."""
 
     path: Path  # absolute
-    key: str  # where it is named, for example uplinks.broker.password_file
+    key: str  # the key that refers to it, for example uplinks.broker.password_file
     is_secret: bool
 
 
 class Inventory(msgspec.Struct, frozen=True, kw_only=True):
-    """What `read_inventory` found."""
+    """The files of a configuration, as returned by `read_inventory`."""
 
     gateway: str
     journal_directory: str | None  # `journal: directory`, as written
     files: tuple[Path, ...]  # the main file, everything it includes, and the site's own maps that it uses
     named: tuple[NamedFile, ...]
-    maps: tuple[Path, ...]  # those of `files` that are maps
-    kinds: Kinds  # with which it was read
+    maps: tuple[Path, ...]  # the subset of `files` that are maps
+    kinds: Kinds  # the drivers and uplinks used to read the configuration
 
 
 def read_inventory(path: Path, kinds: Kinds) -> Inventory:
-    """Of the configuration in a file or in DIR/gateway.yaml, which may have faults but must be readable.
+    """Return the inventory of the configuration in a file or in DIR/gateway.yaml. It need not be valid.
 
-    Raises `ConfigError` where a file cannot be read as YAML: what it names is not known then.
+    Raises `ConfigError` if a file cannot be read as YAML, because its references are then unknown.
     """
-    faults = Collector()
-    taken: list[Path] = []
+    errors = Collector()
+    paths_read: list[Path] = []
     file = main_file(path)
-    root = read_files(file, faults, taken)
-    own = len(taken)
-    if faults.is_readable:
-        taken += Maps.of_site(file, kinds.maps).use(root, faults)
-        taken += _maps_of_features(root, file.parent, kinds)
-    if not faults.is_readable:
-        raise ConfigError("\n".join(hide_in_errors(faults.errors(), read_regular, kinds)))
+    root = read_files(file, errors, paths_read)
+    config_file_count = len(paths_read)
+    if errors.is_readable:
+        paths_read += Maps.of_site(file, kinds.maps).use(root, errors)
+        paths_read += _maps_of_features(root, file.parent, kinds)
+    if not errors.is_readable:
+        raise ConfigError("\n".join(hide_in_errors(errors.errors(), read_regular, kinds)))
     return Inventory(
         gateway=_text(root, ("gateway", "name")) or "",
         journal_directory=_text(root, ("journal", "directory")),
-        files=tuple(taken),
+        files=tuple(paths_read),
         named=tuple(_named(root, (), file_keys(kinds, [*kinds.drivers, *kinds.documents]))),
-        maps=tuple(taken[own:]),
+        maps=tuple(paths_read[config_file_count:]),
         kinds=kinds,
     )
 
@@ -91,12 +91,12 @@ def _named(node: Node, path: tuple[PathPart, ...], keys: dict[str, bool]) -> Ite
     if isinstance(node, Mapping):
         for key, child in node.items.items():
             if key in keys and isinstance(child, Scalar | Sequence):
-                where, is_secret = ".".join(map(str, (*path, key))), keys[str(key)]
-                for one in child.items if isinstance(child, Sequence) else (child,):
-                    name = one.value if isinstance(one, Scalar) else None
+                key_path, is_secret = ".".join(map(str, (*path, key))), keys[str(key)]
+                for item in child.items if isinstance(child, Sequence) else (child,):
+                    name = item.value if isinstance(item, Scalar) else None
                     if isinstance(name, str) and name and "\0" not in name:
-                        file = (Path(one.place.file).parent / name).absolute()
-                        yield NamedFile(path=file, key=where, is_secret=is_secret)
+                        file = (Path(item.place.file).parent / name).absolute()
+                        yield NamedFile(path=file, key=key_path, is_secret=is_secret)
             else:
                 yield from _named(child, (*path, key), keys)
     elif isinstance(node, Sequence):
@@ -105,6 +105,6 @@ def _named(node: Node, path: tuple[PathPart, ...], keys: dict[str, bool]) -> Ite
 
 
 def _text(root: Mapping, path: tuple[str, ...]) -> str | None:
-    found = list(walk(root, path))
-    last = found[-1] if len(found) == len(path) else None
+    nodes = list(walk(root, path))
+    last = nodes[-1] if len(nodes) == len(path) else None
     return last.value if isinstance(last, Scalar) and isinstance(last.value, str) else None

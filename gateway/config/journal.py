@@ -1,4 +1,4 @@
-"""What users write of the journal and of history."""
+"""Configuration models for the journal and its history."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from gateway.core.errors import Problem
 
 
 class HistorySection(Model):
-    """Which values are kept after their delivery, and how long."""
+    """Which values are retained after delivery, and for how long."""
 
     match: Patterns = Field(
         ("*/*",), description="Patterns of device/tag, as in `publish`: which tags have a history."
@@ -25,7 +25,7 @@ class HistorySection(Model):
         alias="keep",
         description="How long values are kept. Only time in which the gateway runs counts.",
     )
-    # Limit (Journal): The journal with its history.
+    # Limit (Journal): Size of the journal, including its history.
     # Beyond: The oldest history is deleted. Undelivered values have priority.
     # Key: `max` of `history`
     max_bytes: Annotated[int, Size("10MB")] = Field(
@@ -46,7 +46,7 @@ class HistorySection(Model):
 
 
 class JournalSection(Model):
-    """Where accepted values are kept until they are delivered."""
+    """The journal, which stores accepted values until they are delivered."""
 
     directory: Text | None = Field(
         None,
@@ -100,5 +100,5 @@ class JournalSection(Model):
 
     def problems(self) -> Iterable[Problem]:
         if self.history is not None:
-            found = self.history.problems()
-            yield from (Problem(("history", *p.path), p.found, p.expected) for p in found)
+            history_problems = self.history.problems()
+            yield from (Problem(("history", *p.path), p.found, p.expected) for p in history_problems)

@@ -1,6 +1,6 @@
-"""JSON text → tree with places, as people write it: with comments and with a comma behind the last item.
+"""Parses JSON with comments and trailing commas into a tree with file positions.
 
-RFC 8259, and `//` and `/* */` as JSON with comments has them. Of a key that stands twice the last counts.
+Accepts RFC 8259 plus `//` and `/* */` comments. If a key is duplicated, the last value wins.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _WORDS: Final = {"true": True, "false": False, "null": None}
 
 
 def read_json(data: bytes, file: str) -> Node:
-    """The tree of one file. Raises `ConfigError` with file:line:column for what is no JSON."""
+    """Parse a file into a tree. Raise `ConfigError` with file:line:column if it is not valid JSON."""
     if len(data) > FILE_BYTES_MAX:
         raise ConfigError(f"{file}:1:1: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
     try:
@@ -51,41 +51,41 @@ class _Reader:
 
     def _value(self, depth: int) -> Node:
         self._skip()
-        place = self._place()
-        kind, piece = self._next("a value")
+        position = self._place()
+        kind, token = self._next("a value")
         if kind == "text":
-            return Scalar(self._string(piece, place), place)
+            return Scalar(self._string(token, position), position)
         if kind == "word":
-            return Scalar(_WORDS[piece], place)
+            return Scalar(_WORDS[token], position)
         if kind == "number":
-            return Scalar(self._number(piece), place)
-        if piece not in "{[":
+            return Scalar(self._number(token), position)
+        if token not in "{[":
             self._at -= 1
-            self._fail(f"'{piece}'", "a value")
+            self._fail(f"'{token}'", "a value")
         if depth >= DEPTH_MAX:
             self._fail(f"more than {DEPTH_MAX} levels", "a flatter file")
-        return self._mapping(place, depth) if piece == "{" else self._list(place, depth)
+        return self._mapping(position, depth) if token == "{" else self._list(position, depth)
 
-    def _list(self, place: FilePosition, depth: int) -> Sequence:
-        node = Sequence(place)
+    def _list(self, position: FilePosition, depth: int) -> Sequence:
+        node = Sequence(position)
         while not self._ends("]"):
             node.items.append(self._value(depth + 1))
             self._separator("]")
         return node
 
-    def _mapping(self, place: FilePosition, depth: int) -> Mapping:
-        node = Mapping(place)
+    def _mapping(self, position: FilePosition, depth: int) -> Mapping:
+        node = Mapping(position)
         while not self._ends("}"):
             self._skip()
-            where = self._place()
-            kind, piece = self._next("a key in double quotes")
+            key_position = self._place()
+            kind, token = self._next("a key in double quotes")
             if kind != "text":
-                self._fail(f"'{clip(piece)}'", "a key in double quotes")
+                self._fail(f"'{clip(token)}'", "a key in double quotes")
             self._skip()
             if not self._text.startswith(":", self._at):
                 self._fail(self._shown(), "a colon behind the key")
             self._at += 1
-            node.put(self._string(piece, where), where, self._value(depth + 1))
+            node.put(self._string(token, key_position), key_position, self._value(depth + 1))
             self._separator("}")
         return node
 
@@ -110,22 +110,22 @@ class _Reader:
         self._at = match.end()
         return match.lastgroup, match[0]
 
-    def _string(self, piece: str, place: FilePosition) -> str:
+    def _string(self, token: str, position: FilePosition) -> str:
         try:
-            text = str(json.loads(piece, strict=False))
+            text = str(json.loads(token, strict=False))
             text.encode()
-        except ValueError:  # also half of a surrogate pair
-            raise ConfigError(f"{place}: found a wrong escape in text, expected one of JSON") from None
+        except ValueError:  # includes an unpaired surrogate
+            raise ConfigError(f"{position}: found a wrong escape in text, expected one of JSON") from None
         return text
 
-    def _number(self, piece: str) -> int | float:
-        if len(piece) > NUMBER_CHARACTERS_MAX:
-            self._fail(f"a number of {len(piece)} characters", f"at most {NUMBER_CHARACTERS_MAX}")
-        return float(piece) if set(piece) & set(".eE") else int(piece)
+    def _number(self, token: str) -> int | float:
+        if len(token) > NUMBER_CHARACTERS_MAX:
+            self._fail(f"a number of {len(token)} characters", f"at most {NUMBER_CHARACTERS_MAX}")
+        return float(token) if set(token) & set(".eE") else int(token)
 
     def _skip(self) -> None:
         match = _BLANK.match(self._text, self._at)
-        assert match is not None  # it also matches nothing
+        assert match is not None  # the pattern also matches the empty string
         self._at = match.end()
 
     def _place(self) -> FilePosition:

@@ -1,4 +1,4 @@
-"""Devices that say what they said before: a reload checks only the tags of the others."""
+"""Detects unchanged devices, so that a reload validates only the tags of changed ones."""
 
 from __future__ import annotations
 
@@ -13,33 +13,42 @@ from gateway.config.site import DeviceSpec
 from gateway.config.tree import Key, Mapping
 from gateway.config.version import entry
 
-_QUICK: Final = 1  # devices repeat themselves so much that more effort finds little more
+_QUICK: Final = 1  # zlib level; device definitions are so repetitive that higher levels gain little
 
 
 class KnownDevices:
-    """Finds the devices that say what they said before, and notes what all say now."""
+    """Finds the devices that are unchanged since the previous configuration, and records the current
+    definitions.
+    """
 
     def __init__(self, texts: DeviceTexts, specs: MappingOf[str, DeviceSpec], scans: Iterable[str]) -> None:
-        """`texts` and `specs` of the running configuration; `scans` of the new one, which must have all."""
+        """`texts` and `specs` come from the running configuration.
+
+        `scans` are the new configuration's scan classes. Devices are reused only if no class was removed.
+        """
         self._specs: Final = specs
         self._before: Final = texts
         self._scans: Final = frozenset(scans)
         self._devices: dict[Key, DeviceText] = {}
         self._templates: dict[str, bytes] = {}
-        self._asked: tuple[bytes, bytes, object] = b"", b"", None  # for last: digest, entry, tags
+        # digest, entry and tags node from the last `find` call
+        self._asked: tuple[bytes, bytes, object] = b"", b"", None
 
     def note_template(self, name: str, node: Mapping) -> None:
-        """What a template says, before anything is done to it."""
+        """Record the digest of a template. Call this before the template is expanded."""
         self._templates[name] = hashlib.sha256(entry(name, node)).digest()
 
     def find(self, name: str, node: Mapping, template: str | None) -> DeviceSpec | None:
-        """What was made of a device that says the same, with the same template. Else `note` it."""
+        """Return the previous spec if the device and its template are unchanged.
+
+        On None, the caller must call `note`.
+        """
         text = self._before.devices.get(name)
         tags = node.items.get(TAGS)
         if text is None or not isinstance(tags, UnreadMapping):
-            said = entry(name, node)
-            digest = hashlib.sha256(said).digest()
-            self._asked = digest, said, tags
+            serialised = entry(name, node)
+            digest = hashlib.sha256(serialised).digest()
+            self._asked = digest, serialised, tags
             if text is None or text.written != digest:
                 return None
         self._devices[name] = text
@@ -50,18 +59,18 @@ class KnownDevices:
         return self._specs.get(name)
 
     def note(self, name: str, node: Mapping) -> None:
-        """What a device says that is not as before, its arrays of tags written out."""
+        """Record the definition of a changed device, with its tag arrays expanded."""
         if name not in self._devices:
-            digest, said, tags = self._asked
+            digest, serialised, tags = self._asked
             if node.items.get(TAGS) is not tags:
-                said = entry(name, node)
-            self._devices[name] = DeviceText(digest, zlib.compress(said, _QUICK))
+                serialised = entry(name, node)
+            self._devices[name] = DeviceText(digest, zlib.compress(serialised, _QUICK))
 
     def entry(self, name: Key) -> bytes | None:
-        """The device's part of the configuration's version."""
+        """Return the device's contribution to the configuration version, or None if it is not recorded."""
         text = self._devices.get(name)
         return None if text is None else zlib.decompress(text.entry)
 
     def texts(self) -> DeviceTexts:
-        """For the next configuration."""
+        """Return the recorded definitions, for comparison on the next reload."""
         return DeviceTexts(devices=self._devices, templates=self._templates, scans=self._scans)

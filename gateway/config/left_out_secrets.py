@@ -17,7 +17,7 @@ from gateway.config.readable_parts import readable_parts
 from gateway.config.secret_marks import LEFT_OUT
 from gateway.config.yaml_spans import parse
 
-_Place = tuple[str, str, int]  # the key, the text around the secret, and a count of equal places
+_Place = tuple[str, str, int]  # identifies a secret: its key, the surrounding text, and an occurrence number
 _UNDECODED: Final = "surrogateescape"  # keeps bytes that are not UTF-8
 
 
@@ -39,38 +39,43 @@ def put_back(data: bytes, current: Iterable[bytes], kinds: Kinds) -> tuple[bytes
     """
     if LEFT_OUT.encode() not in data:
         return data, ()
-    known: dict[_Place, str] = {}
+    known_secrets: dict[_Place, str] = {}
     for file in current:
         text = file.decode(errors=_UNDECODED)
         if LEFT_OUT not in text and leave_out(file, kinds)[0] == data:
             return file, ()
-        for place, written in _readable_secrets(text, kinds):
-            known.setdefault(place, written)
-    return _fill(data.decode(errors=_UNDECODED), known, kinds)
+        for location, written in _readable_secrets(text, kinds):
+            known_secrets.setdefault(location, written)
+    return _fill(data.decode(errors=_UNDECODED), known_secrets, kinds)
 
 
 def _readable_secrets(text: str, kinds: Kinds) -> Iterator[tuple[_Place, str]]:
-    """Yield the secrets of a file that may have syntax errors. The first for a place is the most reliable."""
+    """Yield the secrets of a file that may have syntax errors.
+
+    The first one for a location is the most reliable.
+    """
     for part in readable_parts(text):
         is_whole = parse(part).is_whole
         secrets = find_secrets(part, kinds) if is_whole else find_parsed_secrets(part, kinds)
-        for place, secret in _places(part, secrets).items():
+        for location, secret in _places(part, secrets).items():
             written = part[secret.start : secret.end]
             # After a missing quote or a wrong indentation, a scalar swallows the next lines.
             is_damaged = part != text or not is_whole
             if LEFT_OUT not in written and not (is_damaged and "\n" in written and written[0] not in "|>"):
-                yield place, _portable(part, secret)
+                yield location, _portable(part, secret)
 
 
-def _fill(text: str, known: dict[_Place, str], kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
-    wanted = {
-        place: secret
-        for place, secret in _places(text, find_secrets(text, kinds)).items()
+def _fill(text: str, known_secrets: dict[_Place, str], kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
+    placeholders = {
+        location: secret
+        for location, secret in _places(text, find_secrets(text, kinds)).items()
         if LEFT_OUT in text[secret.start : secret.end]
     }
-    places = iter(wanted)
-    restored = replace_secrets(text, wanted.values(), lambda written: known.get(next(places), written))
-    missing = [secret for place, secret in wanted.items() if place not in known]
+    locations = iter(placeholders)
+    restored = replace_secrets(
+        text, placeholders.values(), lambda written: known_secrets.get(next(locations), written)
+    )
+    missing = [secret for location, secret in placeholders.items() if location not in known_secrets]
     keys = _keys(text, missing)
     if not keys and LEFT_OUT in restored:  # the file had a syntax error in the secret itself
         keys = _keys(restored, [InlineSecret(restored.index(LEFT_OUT), 0)])
@@ -93,7 +98,7 @@ def _line(text: str, secret: InlineSecret) -> int:
 def _places(text: str, secrets: list[InlineSecret]) -> dict[_Place, InlineSecret]:
     """Return the secrets by a description that is the same with a placeholder and after unrelated edits."""
     counts: Counter[tuple[str, str]] = Counter()
-    places: dict[_Place, InlineSecret] = {}
+    by_location: dict[_Place, InlineSecret] = {}
     for index, secret in enumerate(secrets):
         around = ""
         if secret.value is None:
@@ -104,8 +109,8 @@ def _places(text: str, secrets: list[InlineSecret]) -> dict[_Place, InlineSecret
                 before, after = before.rpartition(" ")[2], after.partition(" ")[0].rstrip(",}]\r")
             around = f"{before.strip()}\0{after.strip()}"
         counts[secret.key, around] += 1
-        places[secret.key, around, counts[secret.key, around]] = secret
-    return places
+        by_location[secret.key, around, counts[secret.key, around]] = secret
+    return by_location
 
 
 def _portable(text: str, secret: InlineSecret) -> str:

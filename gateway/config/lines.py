@@ -1,4 +1,4 @@
-"""What users write of serial lines: `port: /dev/serial/by-id/…`, `serial: 19200-8E1`, `rs485: {…}`."""
+"""Configuration types for serial lines: `port: /dev/serial/by-id/…`, `serial: 19200-8E1`, `rs485: {…}`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from gateway.core.errors import Problem
 from gateway.core.line import SerialLine
 
 BAUD_MIN: Final = 50
-BAUD_MAX: Final = 4_000_000  # the fastest that Linux has a name for, termbits.h
+BAUD_MAX: Final = 4_000_000  # the highest baud rate constant in Linux's termbits.h
 LINE_EXPECTED: Final = (
     "baud rate, data bits, parity (N, E or O) and stop bits as the devices are set, such as 19200-8E1"
 )
@@ -25,7 +25,7 @@ _LINE: Final = re.compile(r"([0-9]{1,8})-([5-8])([NEOMS])([12])", re.ASCII)
 
 
 def serial_line(value: object) -> SerialLine:
-    """`19200-8E1`; raises a fault."""
+    """Parse serial settings such as `19200-8E1`. Raise a validation error if they are invalid."""
     if isinstance(value, SerialLine):
         return value
     match = _LINE.fullmatch(value) if isinstance(value, str) else None
@@ -44,8 +44,11 @@ def _port(value: object) -> str:
 
 
 def wire_of(port: str) -> str:
-    """One name for one port. A symbolic link is followed where it exists: on another machine than the one
-    with the port it does not, and two names of one port are found out only when the second is opened."""
+    """Return a canonical name for a serial port, resolving symbolic links.
+
+    On a machine without the port, links cannot be resolved, so two names for one port are detected only when
+    the second is opened.
+    """
     return f"serial {os.path.realpath(port)}"
 
 

@@ -1,4 +1,6 @@
-"""Links and uplinks: which kind each is, its model, and that each wire has one owner."""
+"""Validates links and uplinks with the model of their kind, and checks that no two links share a connection
+or port.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,7 @@ ModelT = TypeVar("ModelT", bound=Model)
 
 
 class LinkOfDevice(NamedTuple):
-    """The link that a device uses; `is_sound` is False where the link itself has a fault."""
+    """The link that a device uses. `is_sound` is False if the link's own configuration is invalid."""
 
     name: str
     driver: str
@@ -32,28 +34,29 @@ class LinkOfDevice(NamedTuple):
 
 
 class Links:
-    """The section `links`, and the links that devices alone on their wire bring along."""
+    """The `links` section, plus the implicit links of devices that have their own `host`."""
 
     def __init__(self, *, section: Node | None, kinds: Kinds, faults: Collector) -> None:
         self.section = section
         self._kinds = kinds
         self._faults = faults
-        self._drivers: dict[str, str] = {}  # link → driver, also of links with faults
-        self._owners: dict[str, FilePosition] = {}  # wire → where its owner is
+        self._drivers: dict[str, str] = {}  # link → driver, including invalid links
+        # connection or port → file position of the link that uses it
+        self._owners: dict[str, FilePosition] = {}
         self.specs: dict[str, LinkSpec] = {}
         self._unusable: set[str] = set()  # links whose driver cannot be used
-        self.left_out: set[str] = set()  # devices on them
+        self.left_out: set[str] = set()  # devices on unusable links
         if isinstance(section, Mapping):
             for name, node in section.items.items():
                 self._link(name, section.places[name], node)
 
     def has_faults(self, name: str) -> bool:
-        """Whether it is written, and came to nothing: its own faults say why."""
+        """Return whether a link is declared but invalid. Its errors are reported separately."""
         return name in self._drivers and name not in self.specs
 
-    def _link(self, name: str | int, place: FilePosition, node: Node) -> None:
+    def _link(self, name: str | int, position: FilePosition, node: Node) -> None:
         if not is_name(name):
-            self._faults.add((place, f"{shown(name)} as the name of a link", NAME_EXPECTED))
+            self._faults.add((position, f"{shown(name)} as the name of a link", NAME_EXPECTED))
             return
         self._drivers[str(name)] = ""
         if self._is_unusable(node):
@@ -62,7 +65,7 @@ class Links:
         kinds = self._kinds
         driver = kind_of(
             node,
-            place,
+            position,
             "driver",
             known=kinds.drivers,
             faults=self._faults,
@@ -71,28 +74,30 @@ class Links:
         if driver is None:
             return
         self._drivers[str(name)] = driver
-        model, found = validate(self._model_of(driver, node), node, plain(node), place)
-        for fault in found:
-            self._faults.add(fault)
+        model, model_errors = validate(self._model_of(driver, node), node, plain(node), position)
+        for model_error in model_errors:
+            self._faults.add(model_error)
         if model is None:
             return
         if isinstance(model, ServerLink) and model.attributes:
-            where = locate(node, ("attributes",), place)
-            self._faults.add((where, "attributes of a server", "attributes of links that have devices"))
+            key_position = locate(node, ("attributes",), position)
+            self._faults.add(
+                (key_position, "attributes of a server", "attributes of links that have devices")
+            )
         if (lack := model.lacks()) is not None:
-            found, expected = lack
+            model_errors, expected = lack
             expected += "; this link and its devices are left out"
-            self._faults.leave_out((locate(node, ("driver",), place), found, expected))
+            self._faults.leave_out((locate(node, ("driver",), position), model_errors, expected))
             self._unusable.add(str(name))
             return
-        model = with_files(model, node, place, self._faults)
+        model = with_files(model, node, position, self._faults)
         spec = LinkSpec(name=str(name), driver=driver, model=model, path=("links", str(name)))
-        where = locate(node, (model.wire_key(),), place)
-        if self._own(spec, where, advice="one link for one wire") and not found:
+        key_position = locate(node, (model.wire_key(),), position)
+        if self._own(spec, key_position, advice="one link for one wire") and not model_errors:
             self.specs[spec.name] = spec
 
     def _is_unusable(self, node: Node) -> bool:
-        """Whether there is a driver of this name that does not work: the other links run."""
+        """Return whether the link's driver exists but is unusable, and warn if so. Other links still run."""
         kind = node.items.get("driver") if isinstance(node, Mapping) else None
         name = None if kind is None else plain(kind)
         if kind is None or not isinstance(name, str) or name not in self._kinds.unusable:
@@ -108,17 +113,17 @@ class Links:
             return models.server.link
         return models.link
 
-    def _own(self, spec: LinkSpec, place: FilePosition, *, advice: str) -> bool:
+    def _own(self, spec: LinkSpec, position: FilePosition, *, advice: str) -> bool:
         wire = spec.model.wire()
         if wire is None:
             return True
-        first = self._owners.setdefault(wire, place)
-        if first != place:
-            self._faults.add((place, f"a second owner of the wire {wire}", f"{advice} (first: {first})"))
-        return first == place
+        first = self._owners.setdefault(wire, position)
+        if first != position:
+            self._faults.add((position, f"a second owner of the wire {wire}", f"{advice} (first: {first})"))
+        return first == position
 
-    def of_device(self, name: str, place: FilePosition, node: Mapping) -> LinkOfDevice | None:
-        """The link of a device: the one it names, or one of its own from `host`."""
+    def of_device(self, name: str, position: FilePosition, node: Mapping) -> LinkOfDevice | None:
+        """Return a device's link: the one that it names, or an implicit one created from its `host`."""
         link, host = node.items.get("link"), node.items.get("host")
         if link is not None and host is not None:
             self._faults.add(
@@ -129,19 +134,20 @@ class Links:
             return self._named(plain(link), link.place, name)
         if host is not None:
             return self._implicit(name, node, host)
-        known = one_of(self._drivers)
+        link_choices = one_of(self._drivers)
         self._faults.add(
             (
-                place,
+                position,
                 f"neither link nor host in device {name}",
-                f"link: {known}; or host: of the device; or tags with expr: alone, calculated from others",
+                f"link: {link_choices}; or host: of the device; or tags with expr: alone, calculated "
+                "from others",
             )
         )
         return None
 
-    def _named(self, link: object, place: FilePosition, device: str) -> LinkOfDevice | None:
+    def _named(self, link: object, position: FilePosition, device: str) -> LinkOfDevice | None:
         if not isinstance(link, str) or link not in self._drivers:
-            self._faults.add((place, f"no link {shown(link)}", choice(link, self._drivers)), device=device)
+            self._faults.add((position, f"no link {shown(link)}", choice(link, self._drivers)), device=device)
             return LinkOfDevice("", self._kinds.implicit_driver, is_sound=False)
         if link in self._unusable:
             self.left_out.add(device)
@@ -151,7 +157,7 @@ class Links:
             servers = {name for name, spec in self.specs.items() if spec.is_server}
             clients = [name for name in self._drivers if name not in servers]
             found = f"the link {link}, which is a server and has no devices"
-            self._faults.add((place, found, one_of(clients)), device=device)
+            self._faults.add((position, found, one_of(clients)), device=device)
             return LinkOfDevice(link, driver, is_sound=False)
         return LinkOfDevice(link, driver, is_sound=spec is not None) if driver else None
 
@@ -168,8 +174,8 @@ class Links:
             self._faults.add((node.places["host"], found, f"link: {device}, or another name"), device=device)
             return link
         model_type = self._kinds.drivers[driver].link
-        model, faults = validate(model_type, node, model_type.implicit(driver, plain(host)), host.place)
-        for _, found, expected in faults:
+        model, errors = validate(model_type, node, model_type.implicit(driver, plain(host)), host.place)
+        for _, found, expected in errors:
             self._faults.add((host.place, found, expected), device=device)
         if model is None:
             return link
@@ -182,23 +188,24 @@ class Links:
 
 def kind_of(
     node: Node,
-    place: FilePosition,
+    position: FilePosition,
     key: str,
     *,
     known: MappingOf[str, Any],
     faults: Collector,
     of_documents: MappingOf[str, Any] | None = None,
 ) -> str | None:
-    """The value of `driver:` or `kind:`, where it is one that is there.
+    """Return the value of `driver:` or `kind:`, or report an error and return None if it is missing or
+    unknown.
 
-    `of_documents`: drivers that stand in another section.
+    `of_documents` are the document drivers, which belong in another section.
     """
     if not isinstance(node, Mapping):
         faults.add((node.place, shown(plain(node)), f"a mapping with {key}: {one_of(known)}"))
         return None
     kind = node.items.get(key)
     if kind is None:
-        faults.add((place, f"no '{key}'", f"{key}: {one_of(known)}"))
+        faults.add((position, f"no '{key}'", f"{key}: {one_of(known)}"))
         return None
     value = plain(kind)
     if isinstance(value, str) and value in known:
@@ -217,46 +224,49 @@ def kind_of(
     return None
 
 
-def uplinks(section: Node | None, kinds: Kinds, faults: Collector) -> tuple[dict[str, UplinkSpec], list[str]]:
-    """The section `uplinks`: those without a fault, and the names of all."""
+def uplinks(section: Node | None, kinds: Kinds, errors: Collector) -> tuple[dict[str, UplinkSpec], list[str]]:
+    """Validate the `uplinks` section. Return the specs of the valid uplinks and the names of all."""
     specs: dict[str, UplinkSpec] = {}
     names: list[str] = []
     if not isinstance(section, Mapping):
         return specs, names
     for name, node in section.items.items():
-        place = section.places[name]
+        position = section.places[name]
         if not is_name(name):
-            faults.add((place, f"{shown(name)} as the name of an uplink", NAME_EXPECTED))
+            errors.add((position, f"{shown(name)} as the name of an uplink", NAME_EXPECTED))
             continue
         names.append(str(name))
-        if _is_unusable(node, kinds, faults):
+        if _is_unusable(node, kinds, errors):
             continue
-        kind = kind_of(node, place, "kind", known=kinds.uplinks, faults=faults)
+        kind = kind_of(node, position, "kind", known=kinds.uplinks, faults=errors)
         if kind is None:
             continue
-        model, found = validate(kinds.uplinks[kind], node, plain(node), place)
-        for fault in found:
-            faults.add(fault)
+        model, model_errors = validate(kinds.uplinks[kind], node, plain(node), position)
+        for model_error in model_errors:
+            errors.add(model_error)
         if model is not None:
-            model = with_files(model, node, place, faults)
-        if model is not None and not found:
+            model = with_files(model, node, position, errors)
+        if model is not None and not model_errors:
             specs[str(name)] = UplinkSpec(name=str(name), kind=kind, model=model, path=("uplinks", str(name)))
     return specs, names
 
 
-def _is_unusable(node: Node, kinds: Kinds, faults: Collector) -> bool:
-    """Whether there is an uplink of this kind that does not work: the others run."""
+def _is_unusable(node: Node, kinds: Kinds, errors: Collector) -> bool:
+    """Return whether the uplink's kind exists but is unusable, and warn if so. Other uplinks still run."""
     kind = node.items.get("kind") if isinstance(node, Mapping) else None
     name = None if kind is None else plain(kind)
     if kind is None or not isinstance(name, str) or name not in kinds.unusable_uplinks:
         return False
     found = f"kind '{name}', which cannot be used: {kinds.unusable_uplinks[name]}"
-    faults.leave_out((kind.place, found, "one that loads: this uplink and its rules are left out"))
+    errors.leave_out((kind.place, found, "one that loads: this uplink and its rules are left out"))
     return True
 
 
-def with_files(model: ModelT, node: Node, place: FilePosition, faults: Collector) -> ModelT:
-    """The model with the paths of its files made absolute; each is relative to the file it is written in."""
+def with_files(model: ModelT, node: Node, position: FilePosition, errors: Collector) -> ModelT:
+    """Return the model with absolute file paths.
+
+    Each path is resolved relative to the file that contains it.
+    """
     update: dict[str, str | list[str]] = {}
     for name, field in type(model).model_fields.items():
         reference, key = file_reference(field), field.alias or name
@@ -264,12 +274,13 @@ def with_files(model: ModelT, node: Node, place: FilePosition, faults: Collector
         if reference is None or value is None:
             continue
         if isinstance(value, list):
-            places = [locate(node, (key, index), place) for index in range(len(value))]
+            positions = [locate(node, (key, index), position) for index in range(len(value))]
             update[name] = [
-                _absolute(one, reference, where, faults) for one, where in zip(value, places, strict=True)
+                _absolute(path, reference, key_position, errors)
+                for path, key_position in zip(value, positions, strict=True)
             ]
         else:
-            update[name] = _absolute(value, reference, locate(node, (key,), place), faults)
+            update[name] = _absolute(value, reference, locate(node, (key,), position), errors)
     return model.model_copy(update=update) if update else model
 
 
@@ -283,29 +294,32 @@ def named_files(model: Model) -> Iterator[tuple[str, FileRef]]:
 
 @cache
 def names_files(model: type[Model]) -> bool:
-    """Whether a model has keys for files: most have none, and there are many devices."""
+    """Return whether a model has file path fields.
+
+    Cached, because there are many devices and most have none.
+    """
     return any(file_reference(field) is not None for field in model.model_fields.values())
 
 
-def _absolute(value: str, reference: FileRef, where: FilePosition, faults: Collector) -> str:
+def _absolute(value: str, reference: FileRef, position: FilePosition, errors: Collector) -> str:
     credential = credential_name(value)
     if credential is None:
-        path, expected = Path(where.file).parent / value, "the path of a file"
+        path, expected = Path(position.file).parent / value, "the path of a file"
     else:
-        home = Path(faults.root.place.file).parent.absolute()
-        path = credential_path(credential, home, own=faults.own_secrets)
-        expected = where_it_comes_from(credential, home)
-    _check_file(value, path, reference, where, faults, expected=expected)
+        config_dir = Path(errors.root.place.file).parent.absolute()
+        path = credential_path(credential, config_dir, own=errors.own_secrets)
+        expected = where_it_comes_from(credential, config_dir)
+    _check_file(value, path, reference, position, errors, expected=expected)
     return str(path.absolute())
 
 
 def file_reference(field: Any) -> FileRef | None:
-    """What a field of a model says of the file it names; None where it names none."""
+    """Return the `FileRef` annotation of a model field, or None if the field is not a file path."""
     return next((item for item in _metadata(field) if isinstance(item, FileRef)), None)
 
 
 def _metadata(field: Any) -> list[Any]:
-    """What `Annotated` says of a field, also within `X | None`."""
+    """Return the `Annotated` metadata of a field, including that inside `X | None`."""
     inner = [
         item
         for argument in getattr(field.annotation, "__args__", ())
@@ -315,18 +329,18 @@ def _metadata(field: Any) -> list[Any]:
 
 
 def _check_file(
-    value: str, path: Path, reference: FileRef, place: FilePosition, faults: Collector, *, expected: str
+    value: str, path: Path, reference: FileRef, position: FilePosition, errors: Collector, *, expected: str
 ) -> None:
-    fault: Found | None = None
+    file_error: Found | None = None
     try:
         mode = path.stat().st_mode
         if not stat.S_ISREG(mode):
-            fault = place, f"{shown(value)}, which is not a file", expected
+            file_error = position, f"{shown(value)}, which is not a file", expected
         elif not os.access(path, os.R_OK):
-            fault = place, f"{shown(value)}, which cannot be read", "a file that this user may read"
+            file_error = position, f"{shown(value)}, which cannot be read", "a file that this user may read"
         elif reference.secret and mode & stat.S_IROTH:
-            faults.warn((place, f"the secret {shown(value)} readable by everybody", f"chmod o-rwx {path}"))
+            errors.warn((position, f"the secret {shown(value)} readable by everybody", f"chmod o-rwx {path}"))
     except OSError as error:
-        fault = place, f"{shown(value)}, which cannot be read ({error.strerror})", expected
-    if fault is not None:
-        faults.add(fault)
+        file_error = position, f"{shown(value)}, which cannot be read ({error.strerror})", expected
+    if file_error is not None:
+        errors.add(file_error)

@@ -49,7 +49,7 @@ _log = logging.getLogger("gateway.config")
 
 
 class ConfigErrors(ConfigError):
-    """Everything that is wrong with a configuration, a line each, in the order of files and lines."""
+    """All errors of a configuration, one per line, sorted by file and line."""
 
     def __init__(self, errors: Iterable[str], warnings: Iterable[str] = ()) -> None:
         self.errors = tuple(errors)
@@ -58,18 +58,18 @@ class ConfigErrors(ConfigError):
 
 
 class Report(msgspec.Struct, frozen=True):
-    """What `check` found, a line each: `file:line:column: found …, expected …`."""
+    """The result of `check`. Each error or warning is one line: `file:line:column: found …, expected …`."""
 
     errors: tuple[str, ...]
     warnings: tuple[str, ...]
     site: Site | None = None
-    left_out: tuple[str, ...] = ()  # of the warnings those about parts that do not run
+    left_out: tuple[str, ...] = ()  # the warnings about parts that do not run
 
 
 def load(path: Path, kinds: Kinds, *, before: Site | None = None) -> Site:
-    """The configuration in a file or in DIR/gateway.yaml. Raises `ConfigErrors` with every fault.
+    """Load the configuration from a file or from DIR/gateway.yaml. Raise `ConfigErrors` listing all errors.
 
-    `before`: what of it says the same is neither read nor checked again.
+    Parts that are unchanged since the previous configuration `before` are not parsed or validated again.
     """
     report = check(path, kinds, before=before)
     if report.site is None:
@@ -80,34 +80,38 @@ def load(path: Path, kinds: Kinds, *, before: Site | None = None) -> Site:
 
 
 def check(path: Path, kinds: Kinds, *, before: Site | None = None) -> Report:
-    """Every fault and every warning; never raises for what is wrong in a file. `before`: as for `load`."""
-    faults = Collector()
+    """Validate a configuration and report all errors and warnings. Never raises for invalid content.
+
+    `before` is as for `load`.
+    """
+    collector = Collector()
     file = main_file(path)
     sources = Sources(None if before is None else before.sources, kinds.instead)
     try:
-        root = read_files(file, faults, sources=sources)
+        root = read_files(file, collector, sources=sources)
     except ConfigError as error:
         return Report((f"{error} (a file, or a directory with {MAIN_FILE})",), ())
-    faults.root = root
-    faults.own_secrets = None if kinds.state is None else kinds.state(file.parent) / FOLDER
+    collector.root = root
+    collector.own_secrets = None if kinds.state is None else kinds.state(file.parent) / FOLDER
     maps = Maps.of_site(file, kinds.maps, sources)
-    if faults.is_readable:
-        maps.use(root, faults)
-    if not faults.is_readable:
-        return Report(_errors(faults, sources, kinds), tuple(faults.warnings()))
-    found = FoundTags(None if kinds.state is None else kinds.state(file.parent), kinds.tried, sources)
-    found.add_to(root, faults)
-    site = _assemble(file, root, kinds, maps, found, faults, sources, before)
-    errors = _errors(faults, sources, kinds)
-    return Report(errors, tuple(faults.warnings()), None if errors else site, tuple(faults.left_out))
+    if collector.is_readable:
+        maps.use(root, collector)
+    if not collector.is_readable:
+        return Report(_errors(collector, sources, kinds), tuple(collector.warnings()))
+    discovered = FoundTags(None if kinds.state is None else kinds.state(file.parent), kinds.tried, sources)
+    discovered.add_to(root, collector)
+    site = _assemble(file, root, kinds, maps, discovered, collector, sources, before)
+    errors = _errors(collector, sources, kinds)
+    return Report(errors, tuple(collector.warnings()), None if errors else site, tuple(collector.left_out))
 
 
-def _errors(faults: Collector, sources: Sources, kinds: Kinds) -> tuple[str, ...]:
-    if not faults:
+def _errors(collector: Collector, sources: Sources, kinds: Kinds) -> tuple[str, ...]:
+    if not collector:
         return ()
-    from gateway.config.secrets_in_errors import hide_in_errors  # it imports every section's model
+    # imported lazily, as it imports every section's model
+    from gateway.config.secrets_in_errors import hide_in_errors
 
-    return hide_in_errors(faults.errors(), sources.read, kinds)
+    return hide_in_errors(collector.errors(), sources.read, kinds)
 
 
 def _assemble(
@@ -115,19 +119,19 @@ def _assemble(
     root: Mapping,
     kinds: Kinds,
     maps: Maps,
-    found: FoundTags,
-    faults: Collector,
+    discovered: FoundTags,
+    collector: Collector,
     sources: Sources,
     before: Site | None,
 ) -> Site | None:
-    _version(root, faults)
-    gateway = read_section(GatewaySection, "gateway", root, faults)
-    http = read_section(HttpSection, "http", root, faults)
-    journal = read_section(JournalSection, "journal", root, faults)
-    console = read_console(root, faults)
-    scans = read_scans(root, faults)
-    links = Links(section=root.items.get("links"), kinds=kinds, faults=faults)
-    known = KnownDevices(
+    _version(root, collector)
+    gateway = read_section(GatewaySection, "gateway", root, collector)
+    http = read_section(HttpSection, "http", root, collector)
+    journal = read_section(JournalSection, "journal", root, collector)
+    console = read_console(root, collector)
+    scans = read_scans(root, collector)
+    links = Links(section=root.items.get("links"), kinds=kinds, faults=collector)
+    known_devices = KnownDevices(
         DeviceTexts() if before is None else before.texts, {} if before is None else before.devices, scans
     )
     devices = Devices(
@@ -137,14 +141,14 @@ def _assemble(
         scans=scans,
         maps=maps,
         attributes={} if gateway is None else gateway.attributes,
-        faults=faults,
-        known=known,
-        found=found,
+        faults=collector,
+        known=known_devices,
+        found=discovered,
     )
     specs = devices.build()
-    leave_out_calculated(specs, devices.tags_written(links.left_out), faults)
-    leave_out_unfound(specs, faults)
-    uplink_specs, uplink_names = uplinks(root.items.get("uplinks"), kinds, faults)
+    leave_out_calculated(specs, devices.tags_written(links.left_out), collector)
+    leave_out_unfound(specs, collector)
+    uplink_specs, uplink_names = uplinks(root.items.get("uplinks"), kinds, collector)
     names = {"gateway": gateway.name} if gateway is not None else {"gateway": "gateway", "site": "site"}
     if gateway is not None and gateway.site is not None:
         names["site"] = gateway.site
@@ -155,17 +159,17 @@ def _assemble(
         uplink_names=uplink_names,
         is_whole=devices.is_whole,
         attributes=devices.attribute_names(),
-        faults=faults,
+        faults=collector,
     )
     publish = rules.publish(root.items.get("publish"))
     http_callers = (
-        {} if http is None else callers(http.commands, root.items.get("http"), rules.selection, faults)
+        {} if http is None else callers(http.commands, root.items.get("http"), rules.selection, collector)
     )
     commands = rules.commands(root.items.get("commands"))
     calculated = Calculated(specs)
-    has_windows = any(tags_with(one.tags, is_over_time) for one in specs.values())
+    has_windows = any(tags_with(spec.tags, is_over_time) for spec in specs.values())
     if has_windows:
-        from gateway.config.windows import add_moments  # for sites that have them
+        from gateway.config.windows import add_moments  # imported only for sites with time windows
 
         add_moments(specs, calculated)
     exposures = Exposures(
@@ -174,7 +178,7 @@ def _assemble(
         kinds=kinds,
         calculated=calculated,
         is_written=devices.is_written,
-        faults=faults,
+        faults=collector,
     )
     expose = exposures.build(root.items.get("expose"))
     bridges = Bridges(
@@ -183,16 +187,16 @@ def _assemble(
         exposures=exposures,
         calculated=calculated,
         is_written=devices.is_written,
-        faults=faults,
+        faults=collector,
     )
-    bridge, shown_there = bridges.build(root.items.get("bridge"))
+    bridge, server_bridges = bridges.build(root.items.get("bridge"))
     rules.history(None if journal is None else journal.history, root.items.get("journal"))
     host = HostSections(
         root=root,
         directory=file.parent,
         kinds=kinds,
         sources=sources,
-        faults=faults,
+        faults=collector,
         gateway=gateway,
         selection=rules.selection,
         topics=rules.topics,
@@ -200,15 +204,15 @@ def _assemble(
         commands=commands,
         expose=expose,
     )
-    locator = _Locator(root, devices.effective, faults.templates)
-    already_left_out = len(faults.left_out)
+    locator = _Locator(root, devices.effective, collector.templates)
+    already_left_out = len(collector.left_out)
     sections, unusable = read_sections(host)
     commands = commands_with_leader(host, sections, unusable)
-    leave_out_tag_keys(specs, locator.root, faults)
-    if gateway is None or http is None or journal is None or console is None or faults:
+    leave_out_tag_keys(specs, locator.root, collector)
+    if gateway is None or http is None or journal is None or console is None or collector:
         return None
     return Site(
-        version=version_of(root, known.entry),
+        version=version_of(root, known_devices.entry),
         name=gateway.name,
         site=gateway.site or "",
         time_zone=gateway.time_zone,
@@ -223,21 +227,24 @@ def _assemble(
         uplinks=uplink_specs,
         publish=publish,
         commands=commands,
-        expose=(*expose, *shown_there),
+        expose=(*expose, *server_bridges),
         bridge=bridge,
         console=console,
         feature_sections=sections,
         sections=frozenset(map(str, root.items)).difference(unusable),
         left_out_sections=frozenset(unusable),
-        left_out=tuple(faults.left_out[already_left_out:]),
+        left_out=tuple(collector.left_out[already_left_out:]),
         sources=sources,
-        texts=DeviceTexts() if links.left_out else known.texts(),
+        texts=DeviceTexts() if links.left_out else known_devices.texts(),
         locate=locator,
     )
 
 
 class _Locator:
-    """Turns problems of other rooms into lines; holds the tree, so drop the site once all is compiled."""
+    """Formats problems from other packages as messages with file positions.
+
+    It holds the YAML tree, so release the site once everything is compiled.
+    """
 
     def __init__(self, root: Mapping, devices: Mapping, templates: dict[str, Mapping]) -> None:
         self.root = without(root)
@@ -245,21 +252,21 @@ class _Locator:
         self._templates = templates
 
     def __call__(self, problems: Iterable[Problem]) -> list[str]:
-        faults = Collector()
-        faults.templates = self._templates
+        collector = Collector()
+        collector.templates = self._templates
         for problem in problems:
             is_device = problem.path[:1] == ("devices",) and len(problem.path) > 1
             device = str(problem.path[1]) if is_device else None
-            faults.add((place_of(self.root, problem.path), problem.found, problem.expected), device=device)
-        return faults.errors()
+            collector.add((place_of(self.root, problem.path), problem.found, problem.expected), device=device)
+        return collector.errors()
 
 
-def _version(root: Mapping, faults: Collector) -> None:
+def _version(root: Mapping, collector: Collector) -> None:
     node = root.items.get("version")
     if node is None:
-        faults.add((root.place, "no 'version'", f"version: {FORMAT_VERSION}"))
+        collector.add((root.place, "no 'version'", f"version: {FORMAT_VERSION}"))
     elif plain(node) is True or plain(node) != FORMAT_VERSION:
-        faults.add(
+        collector.add(
             (
                 node.place,
                 f"version {shown(plain(node)).removeprefix('the number ')}",

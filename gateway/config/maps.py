@@ -1,8 +1,8 @@
-"""Device maps: a template in a file of its own, with its sources and the cases that prove it.
+"""Device maps: templates in separate files, with their sources and test cases.
 
-`use: eastron-sdm630` takes `maps/eastron-sdm630.yaml` beside the configuration, else the one that came with
-the gateway. Only what is used is read; its template then stands among the others, so that merging, faults
-and the configuration's version treat it as if it had been written there.
+`use: eastron-sdm630` loads `maps/eastron-sdm630.yaml` next to the configuration, or else the built-in map.
+Only maps in use are read. Their templates are added to the configuration's, so that merging, error reporting
+and the configuration version treat them like inline templates.
 """
 
 from __future__ import annotations
@@ -28,26 +28,28 @@ from gateway.core.errors import ConfigError, Problem
 from gateway.core.point import Value
 
 OWN_DIRECTORY: Final = "maps"
-"""Of a site, beside its gateway.yaml."""
+"""Directory of a site's own maps, next to its gateway.yaml."""
 FLEET_DIRECTORY: Final = "fleet-maps"
-"""Beside it: a link to a folder of maps for each name under which the fleet has sent some."""
+"""Directory next to gateway.yaml with one link to a folder of maps for each name under which the fleet has
+sent maps.
+"""
 INSTALLED: Final = "translation_maps"
 SECTIONS: Final = ("map", "template", "cases")
-_NEAR_MAX: Final = 3  # names that a message suggests
+_NEAR_MAX: Final = 3  # maximum names suggested in an error message
 
 Given = bytes | tuple[int, ...]
-"""What the device answers: bytes, or numbers from an address on."""
+"""Raw device data in a test case: bytes, or numbers at consecutive addresses."""
 
 
 def installed_maps() -> tuple[Path, ...]:
-    """Where the maps lie that came with the gateway: beside the sources, or in the package."""
+    """Return the directory of the built-in maps, which is in the source tree or inside the package."""
     package = Path(__file__).parents[1]
-    places = (package.parent / INSTALLED, package / "share" / INSTALLED)
-    return tuple(place for place in places if place.is_dir())[:1]
+    candidates = (package.parent / INSTALLED, package / "share" / INSTALLED)
+    return tuple(candidate for candidate in candidates if candidate.is_dir())[:1]
 
 
 class Source(Model):
-    """A document or an open map that was read for the map."""
+    """A document or open-source map on which the map is based."""
 
     title: str = Field(min_length=1, max_length=256, description="Title of what was read.")
     revision: str | None = Field(None, max_length=128, description="Its revision, date or commit.")
@@ -56,7 +58,7 @@ class Source(Model):
 
 
 class MapSection(Model):
-    """What a map says of itself."""
+    """Metadata of a device map."""
 
     driver: Name = Field(description="Kind of the driver whose devices it describes.")
     maker: str = Field(min_length=1, max_length=128, description="Who makes the device.")
@@ -75,7 +77,7 @@ class MapSection(Model):
 
 
 class Expected(Model):
-    """What a tag shows; the short form is its value alone, with quality good."""
+    """The expected value and quality of a tag. The short form is just the value, with good quality."""
 
     value: int | float | str | bool | None = Field(description="The value; nothing where there is none.")
     quality: str = Field("good", description="The quality as it is shown, such as bad/invalid.")
@@ -89,19 +91,19 @@ class CommandOf(Model):
 
 
 def given_data(value: object) -> Given:
-    """What a device has, as people write it."""
+    """Parse the device data of a test case: hexadecimal bytes, or a list of 16-bit numbers."""
     if isinstance(value, str):
         try:
             return bytes.fromhex(value)
         except ValueError:
             raise fault(shown(value), "bytes in hexadecimal, such as '4366 3334'") from None
-    if isinstance(value, list) and value and all(type(one) is int and 0 <= one <= 0xFFFF for one in value):
+    if isinstance(value, list) and value and all(type(item) is int and 0 <= item <= 0xFFFF for item in value):
         return tuple(value)
     raise fault(shown(value), "bytes in hexadecimal, such as '4366 3334', or a list of numbers 0 to 65535")
 
 
 def expected_value(value: object) -> Expected:
-    """A value with its quality; a value alone is good."""
+    """Parse an expected value and its quality. A bare value has good quality."""
     if isinstance(value, dict):
         return Expected.model_validate(value)
     return Expected.model_validate({"value": value})
@@ -114,11 +116,11 @@ def _frame(value: object) -> bytes:
 
 
 Frame = Annotated[Any, PlainValidator(_frame)]
-"""One request: bytes."""
+"""The bytes of one request, written in hexadecimal."""
 
 
 class Case(Model):
-    """What a device answers and which values that makes, or a command and what goes to the device."""
+    """A test case: device data and the expected values, or a command and the expected requests."""
 
     name: str = Field(min_length=1, max_length=256, description="What the case shows.")
     example: Literal["document", "computed"] = Field(
@@ -148,7 +150,7 @@ class Case(Model):
 
 
 class MapFile(msgspec.Struct, frozen=True):
-    """One map, read. `cases` have no faults; whether they hold is for who runs them to say."""
+    """A parsed device map. Its `cases` are well-formed but have not been run."""
 
     name: str
     path: Path
@@ -159,7 +161,7 @@ class MapFile(msgspec.Struct, frozen=True):
 
 
 class CaseFault(msgspec.Struct, frozen=True):
-    """What a case shows other than it expects."""
+    """A mismatch between the actual and the expected result of a test case."""
 
     place: FilePosition
     case: str
@@ -174,22 +176,27 @@ Reading = dict[str, tuple[Value, int]]
 """Tag → value and quality."""
 
 
-def is_equal(found: Value, expected: Value) -> bool:
-    """Whether a value is as expected: floats to the precision of a single (1 in 10⁷)."""
-    if isinstance(found, float) and isinstance(expected, int | float) and not isinstance(expected, bool):
-        return found == expected or abs(found - expected) <= 1e-7 * abs(found)
-    return type(found) is type(expected) and found == expected
+def is_equal(actual: Value, expected: Value) -> bool:
+    """Return whether a value equals the expected one. Floats are compared to single precision (1 in 10⁷)."""
+    if isinstance(actual, float) and isinstance(expected, int | float) and not isinstance(expected, bool):
+        return actual == expected or abs(actual - expected) <= 1e-7 * abs(actual)
+    return type(actual) is type(expected) and actual == expected
 
 
 class Maps:
-    """The maps that one configuration can use: its own first, then its fleet's, then the gateway's."""
+    """The maps available to a configuration, in order of precedence: the site's, the fleet's, the built-in
+    ones.
+    """
 
     def __init__(
         self, directories: Sequence[Path], sources: Sources | None = None, *, fleet: Path | None = None
     ) -> None:
-        """`sources` notes what is read. `fleet`: has folders of maps, second after the first directory."""
+        """`sources` records the files that are read.
+
+        `fleet` contains folders of maps, searched after the first directory.
+        """
         self._directories = directories
-        self._places = [(directory, "") for directory in directories]  # each with the start of a pattern
+        self._places = [(directory, "") for directory in directories]  # (directory, glob pattern prefix)
         if fleet is not None:
             self._places.insert(1, (fleet, "*/"))
         self._sources = Sources() if sources is None else sources
@@ -198,66 +205,71 @@ class Maps:
 
     @classmethod
     def of_site(cls, main_file: Path, installed: Sequence[Path], sources: Sources | None = None) -> Maps:
-        """Those of the site whose main file that is."""
-        home = main_file.parent
-        return cls((home / OWN_DIRECTORY, *installed), sources, fleet=home / FLEET_DIRECTORY)
+        """Return the maps available to the site with this main file."""
+        config_dir = main_file.parent
+        return cls((config_dir / OWN_DIRECTORY, *installed), sources, fleet=config_dir / FLEET_DIRECTORY)
 
     @property
     def paths(self) -> dict[str, Path]:
-        """Name → file, by name. The first directory that has a name wins."""
+        """Map name → file, sorted by name. The first directory that has a name wins."""
         if self._paths is None:
-            found: dict[str, Path] = {}
+            paths: dict[str, Path] = {}
             for directory, start in self._places:
                 patterns = (f"{start}*.yaml", f"{start}*/*.yaml")
                 for path in sorted(
-                    path for one in patterns for path in self._sources.matches(directory, one)
+                    path for pattern in patterns for path in self._sources.matches(directory, pattern)
                 ):
                     if is_name(path.stem):
-                        found.setdefault(path.stem, path)
-            self._paths = dict(sorted(found.items()))
+                        paths.setdefault(path.stem, path)
+            self._paths = dict(sorted(paths.items()))
         return self._paths
 
     def near(self, name: object) -> str:
-        """` — did you mean 'eastron-sdm630'?`, or nothing."""
+        """Return a hint with similar map names, such as ` — did you mean 'eastron-sdm630'?`, or an empty
+        string.
+        """
         import difflib
 
         text = name.lower() if isinstance(name, str) else ""
-        names = [one for one in self.paths if text and text in one]
+        names = [map_name for map_name in self.paths if text and text in map_name]
         names += [n for n in difflib.get_close_matches(text, list(self.paths), _NEAR_MAX) if n not in names]
-        meant = one_of([f"'{one}'" for one in names[:_NEAR_MAX]]) if names else ""
-        return f" — did you mean {meant}?" if meant else ""
+        suggestions = one_of([f"'{map_name}'" for map_name in names[:_NEAR_MAX]]) if names else ""
+        return f" — did you mean {suggestions}?" if suggestions else ""
 
-    def use(self, root: Mapping, faults: Collector) -> list[Path]:
-        """Put the templates of the maps that devices use among `root`'s own; the files of the site's own."""
+    def use(self, root: Mapping, errors: Collector) -> list[Path]:
+        """Add the templates of the maps that devices use to `root`.
+
+        Return the files of those that are the site's own.
+        """
         templates = root.items.get("templates")
-        known = templates if isinstance(templates, Mapping) else Mapping(root.place)
-        own: list[Path] = []
-        for name, place in _used(root).items():
+        all_templates = templates if isinstance(templates, Mapping) else Mapping(root.place)
+        site_files: list[Path] = []
+        for name, position in _used(root).items():
             path = self.paths.get(name)
             if path is None:
                 continue
-            if name in known.items:
+            if name in all_templates.items:
                 found = f"template {name}, which hides the map {path}"
-                faults.warn((known.places[name], found, "another name, or the map itself"))
+                errors.warn((all_templates.places[name], found, "another name, or the map itself"))
                 continue
-            taken = read_map(path, faults, self._sources)
+            map_file = read_map(path, errors, self._sources)
             if path.is_relative_to(self._directories[0]):
-                own.append(path)
-            if taken is None:
-                faults.is_readable = False
+                site_files.append(path)
+            if map_file is None:
+                errors.is_readable = False
                 continue
             if "templates" not in root.items:
-                root.put("templates", place, known)
-            known.put(name, taken.place, taken.template)
-            self.taken[name] = taken
-        return own
+                root.put("templates", position, all_templates)
+            all_templates.put(name, map_file.place, map_file.template)
+            self.taken[name] = map_file
+        return site_files
 
     def fault_of_driver(self, name: str, driver: str) -> tuple[str, str] | None:
-        """What is wrong with the map of that name for a device of that driver: found, expected."""
-        taken = self.taken.get(name)
-        if taken is None or taken.about.driver == driver:
+        """Return (found, expected) texts if the named map is for a different driver, otherwise None."""
+        map_file = self.taken.get(name)
+        if map_file is None or map_file.about.driver == driver:
             return None
-        return f"the map {name}, which is for {taken.about.driver}", f"a map or template for {driver}"
+        return f"the map {name}, which is for {map_file.about.driver}", f"a map or template for {driver}"
 
 
 def _used(root: Mapping) -> dict[str, FilePosition]:
@@ -271,98 +283,103 @@ def _used(root: Mapping) -> dict[str, FilePosition]:
 
 
 def load_map(path: Path) -> MapFile:
-    """The map in a file. Raises `ConfigError` with every fault."""
-    faults = Collector()
-    found = read_map(path, faults)
-    if found is None or faults:
-        raise ConfigError("\n".join(faults.errors()))
-    return found
+    """Load a device map from a file. Raise `ConfigError` listing all errors if it is invalid."""
+    errors = Collector()
+    map_file = read_map(path, errors)
+    if map_file is None or errors:
+        raise ConfigError("\n".join(errors.errors()))
+    return map_file
 
 
 def read_sections(
     path: Path,
     sections: Sequence[str],
-    faults: Collector,
+    errors: Collector,
     *,
     what: str,
     read_file: Callable[[Path], bytes] = read_whole,
 ) -> Mapping | None:
-    """A file of sections that belongs to no site's configuration: `what` it is, for people.
+    """Read a standalone YAML file with the given top-level sections.
 
-    What is wrong goes to `faults`, and None comes back where there is nothing to go on with.
+    `what` describes the file in error messages.
+
+    Reports errors to the collector, and returns None if the file is unusable.
     """
     start = FilePosition(str(path), 1, 1)
     try:
         data = read_file(path)
     except OSError as error:
-        faults.add((start, f"{what} that cannot be read ({error.strerror})", "a readable file"))
+        errors.add((start, f"{what} that cannot be read ({error.strerror})", "a readable file"))
         return None
-    node, wrong = read(data, str(path))
-    faults.read(wrong)
+    node, parse_errors = read(data, str(path))
+    errors.read(parse_errors)
     if not isinstance(node, Mapping):
-        if node is not None or not wrong:
-            faults.add((start, f"no {what.removeprefix('a ')}", f"sections: {', '.join(sections)}"))
+        if node is not None or not parse_errors:
+            errors.add((start, f"no {what.removeprefix('a ')}", f"sections: {', '.join(sections)}"))
         return None
-    refuse_variables(node, faults)
+    refuse_variables(node, errors)
     for key in node.items:
         if key not in sections:
             expected = unknown_key_expected(str(key), sections)
-            faults.add((node.places[key], f"unknown section '{key}' of {what}", expected))
+            errors.add((node.places[key], f"unknown section '{key}' of {what}", expected))
     return node
 
 
-def read_map(path: Path, faults: Collector, sources: Sources | None = None) -> MapFile | None:
-    """The map in a file; what is wrong goes to `faults`, and None comes back where it cannot be used."""
+def read_map(path: Path, errors: Collector, sources: Sources | None = None) -> MapFile | None:
+    """Read a device map from a file and report errors to the collector.
+
+    Return None if the map is unusable.
+    """
     start = FilePosition(str(path), 1, 1)
     read_file = read_whole if sources is None else sources.read
-    node = read_sections(path, SECTIONS, faults, what="a map", read_file=read_file)
+    node = read_sections(path, SECTIONS, errors, what="a map", read_file=read_file)
     if node is None:
         return None
-    about = _about(node, start, faults)
+    about = _about(node, start, errors)
     template = node.items.get("template")
     if not isinstance(template, Mapping):
-        place = start if template is None else template.place
-        faults.add((place, "no 'template'", "template: {defaults: …, tags: …}"))
+        position = start if template is None else template.place
+        errors.add((position, "no 'template'", "template: {defaults: …, tags: …}"))
         return None
     if about is None:
         return None
-    cases = tuple(_cases(node.items.get("cases"), faults))
+    cases = tuple(_cases(node.items.get("cases"), errors))
     return MapFile(path.stem, path, about, node.places["template"], template, cases)
 
 
-def _about(node: Mapping, start: FilePosition, faults: Collector) -> MapSection | None:
+def _about(node: Mapping, start: FilePosition, errors: Collector) -> MapSection | None:
     section = node.items.get("map")
     if section is None or is_null(section):
-        faults.add((start, "no 'map'", "map: {driver, maker, model, sources, checked}"))
+        errors.add((start, "no 'map'", "map: {driver, maker, model, sources, checked}"))
         return None
     about: MapSection | None
-    about, found = validate(MapSection, section, plain(section), node.places["map"])
-    for one in found:
-        faults.add(one)
-    return None if found else about
+    about, model_errors = validate(MapSection, section, plain(section), node.places["map"])
+    for error in model_errors:
+        errors.add(error)
+    return None if model_errors else about
 
 
-def _cases(node: Node | None, faults: Collector) -> Iterable[tuple[Case, FilePosition]]:
+def _cases(node: Node | None, errors: Collector) -> Iterable[tuple[Case, FilePosition]]:
     if node is None or is_null(node):
         return
     if not isinstance(node, List):
-        faults.add((node.place, shown(plain(node)), "a list of cases (- name: …)"))
+        errors.add((node.place, shown(plain(node)), "a list of cases (- name: …)"))
         return
     for item in node.items:
-        case, found = validate(Case, item, plain(item), item.place)
-        for one in found:
-            faults.add(one)
-        if case is not None and not found:
+        case, model_errors = validate(Case, item, plain(item), item.place)
+        for error in model_errors:
+            errors.add(error)
+        if case is not None and not model_errors:
             yield case, item.place
 
 
 def unknown_template(name: object, templates: Iterable[str], maps: Maps) -> tuple[str, str]:
-    """What to say of `use:` that names nothing: found, expected."""
-    own = [one for one in templates if one not in maps.taken]
+    """Return the (found, expected) texts for a `use:` that names no template or map."""
+    inline_templates = [template for template in templates if template not in maps.taken]
     if not maps.paths:
-        return f"no template {shown(name)}", choice(name, own)
-    listed = f"{one_of(own)}, or a map" if own else "the name of a map"
-    hint = did_you_mean(name, own) if isinstance(name, str) else ""
+        return f"no template {shown(name)}", choice(name, inline_templates)
+    listed = f"{one_of(inline_templates)}, or a map" if inline_templates else "the name of a map"
+    hint = did_you_mean(name, inline_templates) if isinstance(name, str) else ""
     return (
         f"no template or map {shown(name)}",
         f"{listed} (`gateway maps` lists them){hint or maps.near(name)}",

@@ -1,4 +1,4 @@
-"""What every section that users write is made of."""
+"""The base model and common field types of all configuration sections."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ Name = Annotated[str, Field(pattern=NAME, max_length=NAME_SIZE_MAX)]
 PLACEHOLDERS: Final = ("site", "gateway", "device", "tag", "link", "template", "unit", "scan")
 
 
-"""What every topic may name; `unit` is the device's number on its link. A device's `attributes`
-come on top."""
+"""Built-in placeholders for topics, in addition to a device's `attributes`.
+
+`unit` is the device's number on its link.
+"""
 
 
 def _of_users_own(name: str) -> str:
@@ -35,28 +37,34 @@ def _for_topics(text: str) -> str:
 
 TopicText = Annotated[str, Field(min_length=1, max_length=128), AfterValidator(_for_topics)]
 Attributes = dict[Annotated[Name, AfterValidator(_of_users_own)], TopicText]
-"""Names of the users' own. A site's hold for its links, devices and tags: the nearest counts."""
+"""User-defined attributes.
+
+A site's attributes apply to its links, devices and tags; the most specific level wins.
+"""
 
 
 ModelT = TypeVar("ModelT", bound=BaseModel)
 
 
 class Model(BaseModel):
-    """Strict, frozen, knows its keys; `problems` says what single fields cannot show."""
+    """Base class of configuration models: strict, frozen, and rejects unknown keys.
+
+    `problems` does cross-field validation.
+    """
 
     model_config = ConfigDict(
         strict=True,
         frozen=True,
         extra="forbid",
         allow_inf_nan=False,
-        defer_build=True,  # a site has a few of all sections: the others' validators are never made
+        defer_build=True,  # a site uses only a few sections, so build validators on demand
     )
 
     def problems(self) -> Iterable[Problem]:
-        """Faults between fields, with paths from this model on."""
+        """Return cross-field validation errors, with paths relative to this model."""
         return ()
 
 
 def defaults(model: type[ModelT]) -> Callable[[], ModelT]:
-    """For `Field(default_factory=…)`: a nested section that the user did not write."""
+    """Return a `Field(default_factory=…)` factory for a nested section that the user omitted."""
     return lambda: model.model_validate({})

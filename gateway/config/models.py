@@ -88,7 +88,7 @@ class ScanSection(Model):
 
 
 class Demote(Model):
-    """When a device counts as gone."""
+    """When a device is considered offline, and how often it is retried."""
 
     after: int = Field(
         3, ge=1, le=1000, description="After this many failures in a row the device counts as gone."
@@ -118,51 +118,62 @@ class Link(Model):
     )
 
     def wire(self) -> str | None:
-        """Name of the connection or port, equal for two links that would share it; None if it owns none."""
+        """Return an identifier of the connection or port, equal for links that would share it, or None if
+        there is none.
+        """
         return None
 
     def wire_key(self) -> str:
-        """The key that names the connection or port, for the message about a second link on it."""
+        """Return the key that names the connection or port, for the error about a
+        second link that uses it.
+        """
         return "host"
 
     def peer(self) -> str:
-        """Address of the other end, for people."""
+        """Return the peer's address, for display."""
         return ""
 
     def lacks(self) -> tuple[str, str] | None:
-        """(found, expected) if something is not installed that such a link needs: it is left out then."""
+        """Return (found, expected) texts if a dependency of this link is not installed.
+
+        The link is then skipped.
+        """
         return None
 
     def files(self) -> tuple[str, ...]:
-        """Files that the link uses. A reload restarts the link if their content has changed."""
+        """Return the files that the link uses. A reload restarts the link if their content has changed."""
         return ()
 
     @classmethod
     def implicit(cls, driver: str, host: object) -> dict[str, Any]:
-        """The keys of the link that is made for a device with `host`."""
+        """Return the settings of the implicit link for a device with `host`."""
         return {"driver": driver, "host": host}
 
 
 class ServerLink(Link):
-    """The keys that all links have on which the gateway is the server."""
+    """Settings common to all links on which the gateway is the server."""
 
     role: Literal["server"] = Field(description="server: others connect and read points of the gateway.")
 
-    timestamps: ClassVar[Literal["device"]] = "device"  # type: ignore[misc]  # not a key: a server reads no devices
+    # not configurable: a server does not read devices
+    timestamps: ClassVar[Literal["device"]] = "device"  # type: ignore[misc]
 
     guard: ClassVar[str] = "transport: tls, or allow: with who may connect"
     """The keys that restrict who can connect, for the warning about open servers."""
 
     records_events: ClassVar[bool] = False
-    """Whether its clients read past events. They are kept as long as `journal: history` keeps values."""
+    """Whether the server's clients can read past events.
+
+    Events are retained as long as `journal: history` retains values.
+    """
 
     def open_to_anybody(self) -> HostPort | None:
-        """Its address if anybody who reaches it can connect without a proof of identity; otherwise None."""
+        """Return the listen address if any client can connect without authentication, otherwise None."""
         return None
 
 
 class EventServerLink(ServerLink):
-    """The keys that server links share if their protocol has events, of which no client may miss one.
+    """Settings common to server links whose protocol has events that no client may miss.
 
     Each of `takers()` has its own position in the journal, like a publish rule: see
     `gateway.pipeline.plan.subscriptions`.
@@ -176,11 +187,16 @@ class EventServerLink(ServerLink):
     )
 
     def takers(self) -> tuple[str, ...]:
-        """Names of the groups of clients, or of the masters, which each receive every event once."""
+        """Return the names of the event consumers (client groups or masters), each of which receives every
+        event once.
+        """
         return ()
 
-    def tells(self, group: str, exposure: Exposure, exposed: Exposed, note: str = "") -> bool:  # noqa: ARG002 - of each alike
-        """Whether one of `takers()` receives the events of a point, or with `note` those of this kind."""
+    # used by subclasses
+    def tells(self, group: str, exposure: Exposure, exposed: Exposed, note: str = "") -> bool:  # noqa: ARG002
+        """Return whether a consumer from `takers()` receives a point's events, or its events of the kind
+        `note` if given.
+        """
         return True
 
     def problems(self) -> Iterable[Problem]:
@@ -213,17 +229,18 @@ class Exposed(Model):
     )
 
     @classmethod
-    def array_fault(cls, first: object, last: object) -> tuple[str, str] | None:  # noqa: ARG003 - a driver's
-        """(found, expected) if the addresses from `first` to `last` are not valid as a series."""
+    # used by subclasses
+    def array_fault(cls, first: object, last: object) -> tuple[str, str] | None:  # noqa: ARG003
+        """Return (found, expected) texts if the addresses from `first` to `last` are not a valid range."""
         return None
 
-    def place(self, tag: str) -> str:  # noqa: ARG002 - for servers where names are addresses
-        """Where clients find the point that shows `device/tag`, for people."""
+    def place(self, tag: str) -> str:  # noqa: ARG002 - used by subclasses
+        """Return the server address at which `device/tag` is exposed, for display."""
         return str(getattr(self, "at", ""))
 
     @property
     def has_events(self) -> bool:
-        """Whether its changes are events, which are stored until clients have them."""
+        """Whether the point's changes are events, which are stored until clients have received them."""
         return False
 
     @property
@@ -233,12 +250,12 @@ class Exposed(Model):
 
     @property
     def is_clearable(self) -> bool:
-        """Whether it is a counter that clients can clear. Each server then counts separately."""
+        """Whether the point is a counter that clients can reset. Each server then counts separately."""
         return False
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """Kinds of events about it that are not changes of its value: `commanded` …"""
+        """The point's event kinds other than value changes, such as `commanded`."""
         return ()
 
 
@@ -249,11 +266,14 @@ class Exposure(Model):
 
     @property
     def server(self) -> str:
-        """Name of the station with these points, if a link has several: the link's name and its own."""
+        """Name of the station with these points.
+
+        If a link has several stations, it combines the link and station names.
+        """
         return self.link
 
-    def signal(self, exposed: Exposed) -> dict[str, str]:  # noqa: ARG002 - of each alike
-        """Address of a point for the signal list, in the words of the protocol: `{"address": "ai:4"}`."""
+    def signal(self, exposed: Exposed) -> dict[str, str]:  # noqa: ARG002 - used by subclasses
+        """Return a point's address for the signal list, in the protocol's terms: `{"address": "ai:4"}`."""
         return {}
 
 
@@ -279,15 +299,21 @@ class Device(Model):
     def problems(self) -> Iterable[Problem]:
         if self.alarm is not None:
             yield from (
-                Problem(("alarm", *one.path), one.found, one.expected) for one in self.alarm.problems()
+                Problem(("alarm", *problem.path), problem.found, problem.expected)
+                for problem in self.alarm.problems()
             )
 
     def station(self) -> str:
-        """`{unit}` in topics: the device's number on its link as text; empty if it has none."""
+        """Return the device's number on its link (`{unit}` in topics) as text, or an empty string if it has
+        none.
+        """
         return ""
 
     def files(self) -> tuple[str, ...]:
-        """Files that describe the device. A reload restarts its link if their content has changed."""
+        """Return the files that describe the device.
+
+        A reload restarts its link if their content has changed.
+        """
         return ()
 
 
@@ -295,64 +321,77 @@ class Uplink(Model):
     """The keys that uplinks of all kinds share."""
 
     takes_documents: ClassVar[bool] = False
-    """Whether routes of documents can name it: see `gateway.pipeline.flow.uplink.TakesDocuments`."""
+    """Whether the uplink can be the destination of a document route: see
+    `gateway.pipeline.flow.uplink.TakesDocuments`.
+    """
 
     makes_documents: ClassVar[str] = ""
-    """The type of the documents that its messages become; empty: none."""
+    """The document type that the uplink's incoming messages are converted to, or empty if none."""
 
     kind: str = Field(description="The kind of the uplink.")
 
     @property
     def shares(self) -> Mapping[str, float]:
-        """Classes of traffic, with their shares of the line in percent."""
+        """Traffic classes and their shares of the bandwidth, in percent."""
         return {}
 
     @property
     def data_budget(self) -> Budget | None:
-        """How much data it may take."""
+        """The uplink's data volume budget, if any."""
         return None
 
     @property
     def statuses_per_s(self) -> float:
-        """How often it sends a status of its own."""
+        """The number of status messages that the uplink itself sends per second."""
         return 0.0
 
     def broker(self) -> str | None:
-        """Name of the broker, equal for two uplinks to one broker; None without a broker."""
+        """Return an identifier of the broker, equal for uplinks to the same broker, or None if there is no
+        broker.
+        """
         return None
 
     def topics(self) -> Iterable[tuple[str, str]]:
-        """(key, topic template) of the topics to which the uplink itself publishes."""
+        """Return (key, topic template) for each topic to which the uplink itself publishes."""
         return ()
 
-    def listeners_problems(self, is_local: Callable[[str], bool]) -> Iterable[Problem]:  # noqa: ARG002 - for others
-        """Secrets that are sent without encryption. `is_local(host)`: whether it is this machine."""
+    # used by subclasses
+    def listeners_problems(self, is_local: Callable[[str], bool]) -> Iterable[Problem]:  # noqa: ARG002
+        """Return problems about secrets sent unencrypted.
+
+        `is_local(host)` returns whether a host is this machine.
+        """
         return ()
 
-    def topic_problem(self, topic: str, purpose: str) -> tuple[str, str] | None:  # noqa: ARG002 - for others
-        """(found, expected) if the broker does not accept a topic. `purpose`: as in `Rules`."""
+    # used by subclasses
+    def topic_problem(self, topic: str, purpose: str) -> tuple[str, str] | None:  # noqa: ARG002
+        """Return (found, expected) texts if the broker does not accept a topic.
+
+        `purpose` is as in `Rules`.
+        """
         return None
 
     @property
     def are_limits_sure(self) -> bool:
-        """Whether such a topic is an error; otherwise it is only a warning."""
+        """Whether a topic reported by `topic_problem` is an error rather than a warning."""
         return True
 
     @property
     def subscriptions_max(self) -> int | None:
-        """Most topics of commands at this broker."""
+        """The maximum number of command topics that the broker allows."""
         return None
 
-    def rule_keys(self, section: str) -> frozenset[str] | None:  # noqa: ARG002 - for others
-        """Keys that a rule of `publish` or `commands` can have, if the protocol fixes the others. None: all.
+    def rule_keys(self, section: str) -> frozenset[str] | None:  # noqa: ARG002 - used by subclasses
+        """Return the keys allowed in a `publish` or `commands` rule if the protocol fixes the others, or None
+        to allow all.
 
-        With such a set, `rename` applies only to names of tags.
+        If the keys are restricted, `rename` applies only to tag names.
         """
         return None
 
 
 class CommandPolicy(Model):
-    """Which commands are refused."""
+    """Policy that determines which commands are rejected."""
 
     ttl_ns: Annotated[int, Duration("100ms", "1h")] | None = Field(
         None,
@@ -375,7 +414,7 @@ class CommandPolicy(Model):
 
 
 class Commands(Model):
-    """One rule: the topics of commands and of their answers."""
+    """A command rule: the topics for commands and for their responses."""
 
     match: Patterns = Field(
         ("*/*",), description="Patterns of device/tag. The writable tags among these take commands."

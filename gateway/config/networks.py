@@ -1,4 +1,4 @@
-"""Networks of peers that may connect, as users write them."""
+"""Configuration type for the IP networks from which peers may connect."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _EXPECTED: Final = "an address or a network such as 10.0.0.5 or 10.0.0.0/24"
 
 
 def read_network(value: object) -> Network:
-    """For validators."""
+    """Parse an IP address or network. Raise a validation error if it is invalid."""
     if isinstance(value, ipaddress.IPv4Network | ipaddress.IPv6Network):
         return value
     try:

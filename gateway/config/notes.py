@@ -1,4 +1,4 @@
-"""What servers note themselves of the points that they show, and tell their clients as events."""
+"""Events that servers generate themselves about exposed points and report to their clients."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ from gateway.core.point import INNER, Point, ValueType
 
 
 class NotedEvent(msgspec.Struct, frozen=True, kw_only=True):
-    """One thing that is noted of one point. `point`: what its events are events of, in the journal."""
+    """One kind of server-generated event for one exposed point.
+
+    `point` is the journal point that carries these events.
+    """
 
     exposure: Exposure
     exposed: ExposedPoint
@@ -22,29 +25,32 @@ class NotedEvent(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def noted_of(rules: Iterable[ExposeRule]) -> Iterator[NotedEvent]:
-    """Everything that servers note of what these entries of `expose` show.
+    """Yield all server-generated event kinds for the points of these `expose` rules.
 
-    Names say of which point, so that what waits for clients keeps its meaning over a reload; where a server
-    shows a point several times they are numbered.
+    Names are derived from the exposed point, so that queued events keep their meaning after a reload. They
+    are numbered if a server exposes a point several times.
     """
     times: Counter[tuple[str, str]] = Counter()
     for rule in rules:
         device = f"{INNER}server {rule.model.server}"
-        for one in rule.points:
-            for note in one.model.notes:
-                tag = f"{one.point.name} {note}"
+        for exposed in rule.points:
+            for event_kind in exposed.model.notes:
+                tag = f"{exposed.point.name} {event_kind}"
                 times[device, tag] += 1
                 if times[device, tag] > 1:
                     tag = f"{tag} {times[device, tag]}"
                 point = Point(
                     device=device,
                     tag=tag,
-                    type=one.point.type,
-                    priority=one.point.priority,
+                    type=exposed.point.type,
+                    priority=exposed.point.priority,
                 )
-                yield NotedEvent(exposure=rule.model, exposed=one, note=note, point=point)
+                yield NotedEvent(exposure=rule.model, exposed=exposed, note=event_kind, point=point)
 
 
 def event_point(server: str) -> Point:
-    """What the events are values of that a server keeps for its clients, by the name of its link."""
+    """Return the journal point for the events that a server stores for its clients.
+
+    `server` is the link's name.
+    """
     return Point(device=f"{INNER}server {server}", tag="events", type=ValueType.BYTES)

@@ -1,4 +1,4 @@
-"""What packages of others bring: loaded with care, and named where it cannot be used."""
+"""Loads plug-ins from third-party packages, turning failures into errors that name the package."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ T = TypeVar("T")
 
 
 class PluginFault(GatewayError):
-    """A driver or uplink cannot be used. Says of which package it is, and why."""
+    """A driver or uplink cannot be used. The message gives its package and the reason."""
 
 
 class Plugin(Protocol):
@@ -26,29 +26,33 @@ PluginT = TypeVar("PluginT", bound=Plugin)
 
 
 def package_name(package: EntryPoint) -> str:
-    """With its version, for people."""
-    found = package.dist
-    return f"package {found.name} {found.version}" if found is not None else f"package of {package.value}"
+    """Return the name and version of an entry point's package, for messages."""
+    distribution = package.dist
+    return (
+        f"package {distribution.name} {distribution.version}"
+        if distribution is not None
+        else f"package of {package.value}"
+    )
 
 
-def loaded(where: str, load: Callable[[], T]) -> T:
-    """`load()`. Raises `PluginFault` where it fails, whatever the reason. `where`: whose it is."""
+def loaded(label: str, load: Callable[[], T]) -> T:
+    """Call `load()` and convert any failure to `PluginFault`. `label` names the plug-in in the message."""
     try:
         return load()
     except (Exception, SystemExit) as error:
-        raise PluginFault(f"{where} does not load: {type(error).__name__}: {error}") from error
+        raise PluginFault(f"{label} does not load: {type(error).__name__}: {error}") from error
 
 
-def loaded_plugin(where: str, load: Callable[[], object], expected: type[PluginT], contract: int) -> PluginT:
-    """The same of a plugin, which must be for this version of its contract."""
-    plugin, name = loaded(where, load), expected.__name__
+def loaded_plugin(label: str, load: Callable[[], object], expected: type[PluginT], contract: int) -> PluginT:
+    """Load a plug-in like `loaded`, and check its type and contract version."""
+    plugin, name = loaded(label, load), expected.__name__
     if not isinstance(plugin, expected):
         article = "an" if name[0] in "AEIOU" else "a"
-        raise PluginFault(f"{where} has {type(plugin).__name__} as its plugin, expected {article} {name}")
+        raise PluginFault(f"{label} has {type(plugin).__name__} as its plugin, expected {article} {name}")
     if plugin.contract != contract:
         kind = name.removesuffix("Plugin").lower()
         raise PluginFault(
-            f"{where} is for version {plugin.contract} of the {kind} contract, expected {contract}: "
+            f"{label} is for version {plugin.contract} of the {kind} contract, expected {contract}: "
             "install the version of it that fits this gateway"
         )
     return plugin

@@ -1,4 +1,4 @@
-"""What users write of patients: where devices stand, and who says whose values they measure."""
+"""Configuration model for patients: which devices are at which bed, and how patients are assigned to them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Devices = Annotated[tuple[Name, ...], BeforeValidator(_names), Field(min_length=
 
 
 class PatientsSection(Model):
-    """Whose values devices measure: for maps that write results of patients."""
+    """Assignment of patients to devices, for maps that produce patient results."""
 
     adt: list[Name] | Name = Field(
         description="Sources of messages about admissions, transfers and discharges (ADT): a name, or a list."
@@ -36,7 +36,7 @@ class PatientsSection(Model):
 
     @property
     def sources(self) -> tuple[str, ...]:
-        """Those of `adt`."""
+        """The source names in `adt`, as a tuple."""
         return (self.adt,) if isinstance(self.adt, str) else tuple(self.adt)
 
     def problems(self) -> Iterable[Problem]:

@@ -1,4 +1,4 @@
-"""What users write of a rule: what it is about, what is sent of it, and what is kept while it cannot be."""
+"""Configuration models for publish rules: tag selection, reporting, and buffering during outages."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ _OF_FORMATS: Final = {
     "nest": _OBJECTS,
     "fields": (*_OBJECTS, "influx", *_SENML),
 }
-"""Keys that only some formats have."""
+"""Format-specific keys, each with the formats that support it."""
 
 
 class Report(Model):
@@ -93,9 +93,10 @@ class Report(Model):
 
 
 class PublishReport(Report):
-    """`report` of a publish rule."""
+    """The `report` settings of a publish rule."""
 
-    on: Literal["change", "scan", "bend"] = Field(  # type: ignore[assignment]  # wider than that of others
+    # adds "bend" to the base class's values
+    on: Literal["change", "scan", "bend"] = Field(  # type: ignore[assignment]
         "change",
         description="change: values that changed by more than their deadband, or whose quality changed; "
         "scan: every value; bend: only corners, so that straight lines between them are never further from "
@@ -136,7 +137,7 @@ class AlarmBuffer(Model):
 
 
 class Buffer(Model):
-    """What is kept while the uplink is down."""
+    """Buffering of values while the uplink is down."""
 
     keep_ns: Annotated[int, Duration("1s")] = Field(
         "7d",
@@ -145,8 +146,7 @@ class Buffer(Model):
         description="Longest time that undelivered values are kept. Time without power does not count.",
     )
     # Limit (Journal): Undelivered values of one buffer.
-    # Beyond: As `full` says: by default the oldest values are dropped and counted.
-    # Key: `max` of `buffer`
+    # Beyond: Depends on `full`. By default, the oldest values are dropped and counted.
     max_bytes: Annotated[int, Size("1MB")] = Field(
         "1GB", validate_default=True, alias="max", description="Most disk space for undelivered values."
     )
@@ -264,7 +264,7 @@ class Publish(Model):
 
     @property
     def tells_device(self) -> bool:
-        """Whether each message says which device it is about, so that devices may share a topic."""
+        """Whether each message identifies its device, so that devices may share a topic."""
         if self.format == "influx":
             return "{device}" in self.measurement or "device" in self.tags.values()
         if self.format in _SENML:
@@ -299,7 +299,10 @@ class Publish(Model):
             yield Problem(("on_slow_line", "compress"), found, expected)
 
     def metric_name(self, tag: str) -> str:
-        """What a tag is called where a protocol has names for metrics: `nest` makes folders of its parts."""
+        """Return a tag's metric name, for protocols with named metrics.
+
+        With `nest`, dots become folder separators.
+        """
         name = self.rename.get("tag", {}).get(tag, tag)
         return name.replace(".", "/") if self.nest else name
 

@@ -74,22 +74,27 @@ def commands_with_leader(
         return host.commands
     for rule in host.commands:
         if rule.model.when == "leading":
-            where = locate(host.root, (*rule.path, "when"), host.root.place), "leading without a cluster"
+            position_and_found = (
+                locate(host.root, (*rule.path, "when"), host.root.place),
+                "leading without a cluster",
+            )
             if left_out:  # the leader may be that of a section that is left out
-                host.faults.leave_out((*where, "the section cluster, or always: this rule is left out"))
+                host.faults.leave_out(
+                    (*position_and_found, "the section cluster, or always: this rule is left out")
+                )
             else:
-                host.faults.add((*where, "the section cluster, or always"))
+                host.faults.add((*position_and_found, "the section cluster, or always"))
     return tuple(rule for rule in host.commands if rule.model.when != "leading")
 
 
-def leave_out_tag_keys(devices: Mapping[str, DeviceSpec], root: MappingNode, faults: Collector) -> None:
+def leave_out_tag_keys(devices: Mapping[str, DeviceSpec], root: MappingNode, errors: Collector) -> None:
     """Report keys of tags and devices whose feature cannot be used. `root` has the merged devices."""
     for key, feature in TAG_KEYS.items():
         reason = features().unusable.get(feature)
         if reason is not None and (paths := list(_paths_with(key, devices))):
             found = f"'{key}' in {counted(len(paths), 'place')}, which cannot be used: {reason}"
             expected = f"a feature that works: every '{key}' of a tag or device is left out"
-            faults.leave_out((place_of(root, (*paths[0], key)), found, expected))
+            errors.leave_out((place_of(root, (*paths[0], key)), found, expected))
 
 
 def _paths_with(key: str, devices: Mapping[str, DeviceSpec]) -> Iterator[Path_]:

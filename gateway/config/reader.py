@@ -1,8 +1,8 @@
-"""YAML text → tree, with the place of every key and value. Never raises for bad text: it says what is wrong.
+"""Parses YAML into a tree with the position of every key and value. Errors are returned, never raised.
 
-Of YAML we take mappings, lists and scalars. Anchors, aliases, merge keys (`<<`), tags (`!!str`) and a second
-document in a file are refused: a reader of the file shall see what is there, and templates do what anchors
-are used for. libyaml's parser does the work where PyYAML has it, PyYAML's own elsewhere: same events.
+Only mappings, lists and scalars are supported. Anchors, aliases, merge keys (`<<`), tags (`!!str`) and
+multiple documents are rejected: files should be readable as they are, and templates replace anchors.
+libyaml's parser is used if PyYAML has it, otherwise PyYAML's own. Both produce the same events.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from gateway.config.scalars import BadScalar, clip, resolve, shown
 from gateway.config.syntax import mistake_of
 from gateway.config.tree import Atom, FilePosition, Key, Mapping, Node, Scalar, Sequence
 
-# Limit (Configuration): One YAML file.
-# Beyond: The file is refused.
+# Limit (Configuration): Size of one YAML file.
+# Beyond: The file is rejected.
 FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 # Limit (Configuration): Levels of nesting in a YAML file.
-# Beyond: The file is refused.
+# Beyond: The file is rejected.
 DEPTH_MAX: Final = 32  # a tag's `write.on.op` is at depth 8
 # Limit (Configuration): Errors reported while one YAML file is parsed.
 # Beyond: Parsing stops.
-FAULTS_MAX: Final = 200  # of one file: after that it is some other kind of file
+FAULTS_MAX: Final = 200  # per file; with more errors it is probably not a configuration file
 
 
 class Fault(msgspec.Struct, frozen=True):
-    """What is wrong at one place."""
+    """A configuration error at one file position."""
 
     place: FilePosition
     found: str
@@ -45,12 +45,14 @@ _ENDS: Final = (yaml.MappingEndEvent, yaml.SequenceEndEvent)
 
 
 class _Stop(Exception):
-    """Nothing useful can be read after this."""
+    """Raised to abort parsing after an unrecoverable error."""
 
 
 def read(data: bytes, file: str) -> tuple[Node | None, list[Fault]]:
-    """The tree of one file and what is wrong with it; None for the tree where the file cannot be "
-    "read to its end."""
+    """Parse a file and return its tree and errors.
+
+    The tree is None if the file cannot be parsed to the end.
+    """
     start = FilePosition(file, 1, 1)
     if len(data) > FILE_BYTES_MAX:
         return None, [Fault(start, f"{len(data)} bytes", f"at most {FILE_BYTES_MAX}")]
@@ -58,8 +60,8 @@ def read(data: bytes, file: str) -> tuple[Node | None, list[Fault]]:
         text = data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         before = data[: error.start].decode("utf-8", "replace")
-        place = FilePosition(file, before.count("\n") + 1, len(before) - before.rfind("\n"))
-        return None, [Fault(place, f"the byte 0x{data[error.start]:02x}", "text in UTF-8")]
+        position = FilePosition(file, before.count("\n") + 1, len(before) - before.rfind("\n"))
+        return None, [Fault(position, f"the byte 0x{data[error.start]:02x}", "text in UTF-8")]
     reader = _Reader(text, file)
     try:
         reader.document()
@@ -78,23 +80,24 @@ class _Reader:
         self._stack: list[Mapping | Sequence] = []
         self._keys: list[
             tuple[Key | None, FilePosition] | None
-        ] = []  # of each open collection: the key that waits
-        self._known: dict[str, Atom | object] = {}  # plain scalars seen: a file repeats few words very often
+        ] = []  # for each open collection, the key that awaits its value
+        # cache of resolved plain scalars, which files repeat very often
+        self._known: dict[str, Atom | object] = {}
         self._line = 0
         self.root: Node | None = None
         self.faults: list[Fault] = []
 
-    def _fault(self, place: FilePosition, found: str, expected: str) -> None:
-        self.faults.append(Fault(place, found, expected))
+    def _fault(self, position: FilePosition, found: str, expected: str) -> None:
+        self.faults.append(Fault(position, found, expected))
         if len(self.faults) >= FAULTS_MAX:
             raise _Stop
 
     def document(self) -> None:
-        """Events → nodes, with a stack of our own: nesting costs no recursion."""
+        """Build nodes from the parser events, using an explicit stack to avoid recursion."""
         next_event = getattr(yaml, "CBaseLoader", yaml.BaseLoader)(self._text).get_event
         ended = False
         while not isinstance(event := next_event(), yaml.StreamEndEvent):
-            if type(event) is yaml.ScalarEvent:  # most of them
+            if type(event) is yaml.ScalarEvent:  # the most common event
                 self._scalar(event)
             elif isinstance(event, _ENDS):
                 self._keys.pop()
@@ -110,75 +113,82 @@ class _Reader:
                 raise _Stop
 
     def _scalar(self, event: Any) -> None:
-        place = self._place(event)
+        position = self._place(event)
         tag = event.tag
         if tag is not None or event.anchor is not None:
-            self._refuse_extras(event, place)
+            self._refuse_extras(event, position)
         value: Atom = event.value
         if not event.style and tag != "!":  # plain: neither quoted nor block text
-            known = self._known.get(event.value, _UNKNOWN)
-            value = self._plain(event.value, place) if known is _UNKNOWN else known  # type: ignore[assignment]  # _UNKNOWN is gone
+            cached = self._known.get(event.value, _UNKNOWN)
+            # _UNKNOWN was excluded
+            value = self._plain(event.value, position) if cached is _UNKNOWN else cached  # type: ignore[assignment]
         above = self._stack[-1] if self._stack else None
         if type(above) is not Mapping:
-            self._attach(Scalar(value, place))
+            self._attach(Scalar(value, position))
         elif (waiting := self._keys[-1]) is None:
-            self._keys[-1] = (self._key(value, place, above), place)
+            self._keys[-1] = (self._key(value, position, above), position)
         else:
-            key, where = waiting
+            key, key_position = waiting
             self._keys[-1] = None
             if key is not None:
-                above.items[key] = Scalar(value, place)
-                above.places[key] = where
+                above.items[key] = Scalar(value, position)
+                above.places[key] = key_position
 
-    def _plain(self, text: str, place: FilePosition) -> Atom:
+    def _plain(self, text: str, position: FilePosition) -> Atom:
         try:
             value = self._known[text] = resolve(text)
         except BadScalar as bad:
-            self._fault(place, bad.found, bad.expected)
+            self._fault(position, bad.found, bad.expected)
             return text
         return value
 
     def _alias(self, event: Any) -> None:
-        place = self._place(event)
+        position = self._place(event)
         self._fault(
-            place, f"an alias (*) '{clip(event.anchor)}'", "the value itself; equal devices share a template"
+            position,
+            f"an alias (*) '{clip(event.anchor)}'",
+            "the value itself; equal devices share a template",
         )
         if self._wants_key():
-            self._keys[-1] = (None, place)
+            self._keys[-1] = (None, position)
         else:
-            self._attach(Scalar(None, place))
+            self._attach(Scalar(None, position))
 
     def _collection(self, event: Any) -> None:
-        place = self._place(event)
-        self._refuse_extras(event, place)
+        position = self._place(event)
+        self._refuse_extras(event, position)
         if len(self._stack) >= DEPTH_MAX:
-            self._fault(place, f"more than {DEPTH_MAX} levels", "a flatter file")
+            self._fault(position, f"more than {DEPTH_MAX} levels", "a flatter file")
             raise _Stop
         if self._wants_key():
-            self._fault(place, "a list or mapping as a key", "a name")
-        self._stack.append(Mapping(place) if isinstance(event, yaml.MappingStartEvent) else Sequence(place))
+            self._fault(position, "a list or mapping as a key", "a name")
+        self._stack.append(
+            Mapping(position) if isinstance(event, yaml.MappingStartEvent) else Sequence(position)
+        )
         self._keys.append(None)
 
-    def _refuse_extras(self, event: Any, place: FilePosition) -> None:
+    def _refuse_extras(self, event: Any, position: FilePosition) -> None:
         if event.anchor is not None:
             found = f"an anchor (&) '{clip(event.anchor)}'"
-            self._fault(place, found, "the value itself; equal devices share a template")
+            self._fault(position, found, "the value itself; equal devices share a template")
         if event.tag is not None and event.tag != "!":
-            self._fault(place, f"the YAML tag '{clip(event.tag)}'", "a plain value; quotes make text")
+            self._fault(position, f"the YAML tag '{clip(event.tag)}'", "a plain value; quotes make text")
 
     def _wants_key(self) -> bool:
         return bool(self._keys) and self._keys[-1] is None and isinstance(self._stack[-1], Mapping)
 
-    def _key(self, key: Atom, place: FilePosition, mapping: Mapping) -> Key | None:
-        """The key, or None for one that is refused: its value is dropped."""
+    def _key(self, key: Atom, position: FilePosition, mapping: Mapping) -> Key | None:
+        """Return the key, or report an error and return None if it is invalid. Its value is then dropped."""
         if isinstance(key, bool) or not isinstance(key, str | int):
-            self._fault(place, f"{shown(key)} as a key", "a name or a whole number; quotes make text")
+            self._fault(position, f"{shown(key)} as a key", "a name or a whole number; quotes make text")
             return None
         if key == "<<":
-            self._fault(place, "a merge key (<<)", "a template: use: NAME")
+            self._fault(position, "a merge key (<<)", "a template: use: NAME")
             return None
         if key in mapping.items:
-            self._fault(place, f"the key '{clip(str(key))}' again", f"it once (first: {mapping.places[key]})")
+            self._fault(
+                position, f"the key '{clip(str(key))}' again", f"it once (first: {mapping.places[key]})"
+            )
             return None
         return key
 
@@ -187,20 +197,20 @@ class _Reader:
             self.root = node
         elif isinstance(above := self._stack[-1], Sequence):
             above.items.append(node)
-        elif (waiting := self._keys[-1]) is None:  # a collection stood where a key belongs: it was reported
+        elif (waiting := self._keys[-1]) is None:  # a collection was used as a key; already reported
             self._keys[-1] = (None, node.place)
         else:
-            key, place = waiting
+            key, position = waiting
             self._keys[-1] = None
             if key is not None:
                 above.items[key] = node
-                above.places[key] = place
+                above.places[key] = position
 
     def _place(self, event: Any) -> FilePosition:
         mark = event.start_mark
         line = mark.line + 1
         if line == self._line:
-            line = self._line  # one integer for all places of a line: there are many
+            line = self._line  # share one int object among all positions on a line, to save memory
         else:
             self._line = line
         return FilePosition(self._file, line, mark.column + 1)

@@ -1,4 +1,4 @@
-"""The argument of the function that reads a feature's section."""
+"""The context object that is passed to the function that reads a feature's section."""
 
 from __future__ import annotations
 

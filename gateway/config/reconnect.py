@@ -1,4 +1,4 @@
-"""How soon a lost link is tried again, the same for every driver."""
+"""Reconnection backoff settings, common to all drivers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from gateway.core.errors import Problem
 
 
 class Reconnect(Model):
-    """Waits between attempts to connect. They grow, with some variation."""
+    """Delays between connection attempts. They increase, with some jitter."""
 
     min_ns: Annotated[int, Duration("10ms", "1h")] = Field(
         "1s", validate_default=True, alias="min", description="First wait before connecting again."

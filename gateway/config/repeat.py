@@ -1,8 +1,9 @@
-"""Arrays of equal tags: `phase{n}: {at: "hr:10", repeat: {count: 3, stride: 2}}` is phase1, phase2, phase3.
+"""Expands tag arrays: `phase{n}: {at: "hr:10", repeat: {count: 3, stride: 2}}` becomes phase1, phase2,
+phase3.
 
-The address of each next one is `stride` further: the last number in `at` (or in another key, `over`) grows;
-of bits such as `0x123:24|16@1+` it is the first bit.
-`{n}` counts from `first`, in the name and in every text of the tag.
+Each member's address is `stride` higher than the previous one's. The last number in `at` (or in the key named
+by `over`) is incremented; for bit fields such as `0x123:24|16@1+`, the start bit is. `{n}` counts from
+`first` and is substituted in the name and in every string of the tag.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ REPEAT_SCHEMA: Final[dict[str, Any]] = {
     "required": ["count", "stride"],
     "additionalProperties": False,
 }
-# Of bits such as `24|16@1+`, the first bit; otherwise the last number.
+# Matches the start bit of a bit field such as `24|16@1+`, otherwise the last number.
 _NUMBER_IN_ADDRESS: Final = re.compile(
     r"([0-9]+)(?=\s*\|\s*[0-9]+\s*@)|(0x[0-9A-Fa-f]+|[0-9]+)(?!.*[0-9])", re.ASCII
 )
@@ -48,46 +49,52 @@ _NUMBERS: Final = (
 
 
 class MemberAddress(Scalar, gc=False):
-    """The address of a member, with those of the first and the last one of its array."""
+    """The address of an array member, with the addresses of the array's first and last members."""
 
     first: Atom
     last: Atom
 
 
 def array_fault(tag: type[Tag], node: Node) -> Found | None:
-    """What a driver says against the addresses of the array that a tag is a member of: the same for each."""
+    """Return the driver's error about the address range of a tag's array, or None.
+
+    It is the same for every member.
+    """
     at = node.items.get("at") if isinstance(node, Mapping) else None
-    if not isinstance(at, MemberAddress) or (fault := tag.array_fault(at.first, at.last)) is None:
+    if not isinstance(at, MemberAddress) or (error := tag.array_fault(at.first, at.last)) is None:
         return None
-    return at.place, f"{shown(at.last)} as the last one, which is {fault[0]}", f"fewer, or {fault[1]}"
+    return at.place, f"{shown(at.last)} as the last one, which is {error[0]}", f"fewer, or {error[1]}"
 
 
 def expand_tags(owner: Mapping) -> list[Found]:
-    """Replace the arrays in `owner`'s tags by their members. What is wrong is left out and returned."""
+    """Replace the arrays in `owner`'s tags with their members.
+
+    Skip invalid arrays and return their errors.
+    """
     tags = owner.items.get("tags")
-    found: list[Found] = []
+    errors: list[Found] = []
     if not isinstance(tags, Mapping) or not any(_has_repeat(node) for node in tags.items.values()):
-        return found
+        return errors
     expanded = Mapping(tags.place)
     for key, node in tags.items.items():
-        place = tags.places[key]
+        position = tags.places[key]
         if not isinstance(node, Mapping) or not _has_repeat(node):
-            expanded.put(key, place, node)
+            expanded.put(key, position, node)
             continue
-        faults = list(_faults(key, place, node)) or list(_clashes(str(key), node, tags, expanded))
-        if faults:
-            found += faults
+        array_errors = list(_faults(key, position, node)) or list(_clashes(str(key), node, tags, expanded))
+        if array_errors:
+            errors += array_errors
         else:
-            _expand(str(key), place, node, into=expanded)
+            _expand(str(key), position, node, into=expanded)
     owner.items["tags"] = expanded
-    return found
+    return errors
 
 
 def _has_repeat(node: Node) -> bool:
     return isinstance(node, Mapping) and "repeat" in node.items
 
 
-def _expand(name: str, place: FilePosition, node: Mapping, *, into: Mapping) -> None:
+def _expand(name: str, position: FilePosition, node: Mapping, *, into: Mapping) -> None:
     repeat = plain(node.items["repeat"])
     first, over = repeat.get("first", 1), repeat.get("over", "at")
     rest = without(node, "repeat")
@@ -103,11 +110,11 @@ def _expand(name: str, place: FilePosition, node: Mapping, *, into: Mapping) -> 
                     ends = plain(child), plain(shifted(child, by))
                     of_member = MemberAddress(of_member.value, of_member.place, *ends)
             member.put(key, node.places[key], of_member)
-        into.put(name.replace(NUMBER, number), place, member)
+        into.put(name.replace(NUMBER, number), position, member)
 
 
 def _clashes(name: str, node: Mapping, tags: Mapping, expanded: Mapping) -> Iterator[Found]:
-    """Members that are there already."""
+    """Yield an error for the first array member whose name is already in use."""
     repeat = plain(node.items["repeat"])
     for index in range(repeat["count"]):
         member = name.replace(NUMBER, str(repeat.get("first", 1) + index))
@@ -134,7 +141,7 @@ def _named(node: Node, number: str) -> Node:
 
 
 def shifted(node: Node, by: int) -> Node:
-    """The value with its last number, or the number itself, raised."""
+    """Return the node with `by` added to its integer value, or to the number in its address string."""
     if not isinstance(node, Scalar):
         return node
     if isinstance(node.value, int) and not isinstance(node.value, bool):
@@ -146,10 +153,11 @@ def shifted(node: Node, by: int) -> Node:
 def _sum(text: str, by: int) -> str:
     if text.lower().startswith("0x"):
         return f"{int(text, 16) + by:#x}"
-    return f"{int(text) + by:0{len(text)}d}"  # "00005" is a coil: its zeros count
+    # keep leading zeros: they are significant in a coil address such as "00005"
+    return f"{int(text) + by:0{len(text)}d}"
 
 
-def _faults(key: Key, place: FilePosition, tag: Mapping) -> Iterator[Found]:
+def _faults(key: Key, position: FilePosition, tag: Mapping) -> Iterator[Found]:
     node = tag.items["repeat"]
     if not isinstance(node, Mapping):
         yield node.place, shown(plain(node)), "{count: 3, stride: 2}"
@@ -169,12 +177,12 @@ def _faults(key: Key, place: FilePosition, tag: Mapping) -> Iterator[Found]:
     if over_node is not None and over not in ("at", "bit"):
         yield over_node.place, shown(over), "at or bit"
     elif over not in tag.items:
-        yield place, f"repeat without '{over}'", f"{over}: of the first one beside it"
+        yield position, f"repeat without '{over}'", f"{over}: of the first one beside it"
     elif _is_without_number(tag.items[over]):
         yield tag.items[over].place, shown(plain(tag.items[over])), "a number in it, which repeat raises"
     if not isinstance(key, str) or NUMBER not in key:
         yield (
-            place,
+            position,
             f"repeat of the tag {shown(key)}",
             f"{NUMBER} in its name, as each needs one: {key}{NUMBER}",
         )

@@ -1,4 +1,4 @@
-"""After a reload most things are equal to those before it: these stay, and their copies go."""
+"""Saves memory after a reload by reusing the previous objects that equal the new ones."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ V = TypeVar("V")
 
 
 def reused(new: Mapping[K, V], before: Mapping[K, V]) -> dict[K, V]:
-    """`new` with the keys and values of `before` where they are equal.
+    """Return a copy of `new` that uses the key and value objects of `before` wherever they are equal.
 
-    The keys, too: one small text that stays among a million that go keeps a whole block of memory.
+    Keys are reused too, because one surviving string among a million freed ones keeps a whole memory block
+    allocated.
     """
-    known = {key: (key, value) for key, value in before.items()}
+    previous = {key: (key, value) for key, value in before.items()}
     result: dict[K, V] = {}
     for key, value in new.items():
-        old_key, old_value = known.get(key, (key, value))
+        old_key, old_value = previous.get(key, (key, value))
         result[old_key] = old_value if old_value == value else value
     return result

@@ -1,4 +1,6 @@
-"""The rules of `publish:` and `commands:`: what they match, and that every topic has one meaning."""
+"""Validates the `publish:` and `commands:` rules: the tags that they match, and that their topics do not
+conflict.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +21,12 @@ from gateway.config.tree import FilePosition, Mapping, Node, Sequence, plain
 from gateway.core.errors import PathPart
 
 TOPIC_BYTES_MAX: Final = 65_535  # MQTT 5.0 §1.5.4: the length of a string is two bytes
-_SHORT: Final = TOPIC_BYTES_MAX // 4  # so many characters always fit in UTF-8
+# a topic of up to this many characters always fits when encoded as UTF-8
+_SHORT: Final = TOPIC_BYTES_MAX // 4
 
 
 class Rules:
-    """Checks both sections against the devices and uplinks that are there."""
+    """Validates the `publish` and `commands` sections against the configured devices and uplinks."""
 
     def __init__(
         self,
@@ -36,8 +39,9 @@ class Rules:
         attributes: set[str],
         faults: Collector,
     ) -> None:
-        """`names`: site and gateway. `is_whole`: no device has a fault, so that a rule must match some.
-        `attributes`: the users' own placeholders.
+        """`names` holds the site and gateway names, and `attributes` the user-defined placeholders.
+
+        `is_whole` is True if all devices are valid, in which case every rule must match a tag.
         """
         self._names = names
         self._uplinks = uplinks
@@ -53,21 +57,22 @@ class Rules:
             placeholders=[*PLACEHOLDERS, *self._attributes],
             faults=faults,
         )
-        self._clashes: set[tuple[FilePosition, FilePosition]] = set()  # of metrics
+        # pairs of rules already reported for duplicate metrics
+        self._clashes: set[tuple[FilePosition, FilePosition]] = set()
         # (uplink, device, metric) → the rule and the tag
         self._metrics: dict[tuple[str, str, str], tuple[FilePosition, str]] = {}
 
     def publish(self, section: Node | None) -> tuple[PublishRule, ...]:
-        """The rules without a fault."""
+        """Validate the `publish` section and return its valid rules."""
         rules: list[PublishRule] = []
         for uplink in self._uplinks.values():
             self.topics.claim_status(uplink)
         for index, node in enumerate(section.items if isinstance(section, Sequence) else ()):
-            model, found = validate(Publish, node, plain(node), node.place)
-            for fault in found:
-                self._faults.add(fault)
-            place = locate(node, ("topic",), node.place)
-            if model is None or not self._common(node, model, keys=("topic",)) or found:
+            model, errors = validate(Publish, node, plain(node), node.place)
+            for error in errors:
+                self._faults.add(error)
+            position = locate(node, ("topic",), node.place)
+            if model is None or not self._common(node, model, keys=("topic",)) or errors:
                 continue
             uplink = self._uplinks[model.uplink]
             rule = PublishRule(
@@ -82,7 +87,7 @@ class Rules:
                 self._fault(node, ("home_assistant",), "home_assistant with status: false", expected)
             self._check_traffic(node, model, uplink)
             if model.topic:
-                for use, topic in self._rendered(model, model.topic, place, "publish"):
+                for use, topic in self._rendered(model, model.topic, position, "publish"):
                     self.topics.claim(uplink, topic, use)
             else:
                 self._claim_metrics(model, locate(node, ("match",), node.place))
@@ -90,13 +95,13 @@ class Rules:
         return tuple(rules)
 
     def commands(self, section: Node | None) -> tuple[CommandRule, ...]:
-        """The rules without a fault; call it after `publish`."""
+        """Validate the `commands` section and return its valid rules. Call this after `publish`."""
         rules: list[CommandRule] = []
         for index, node in enumerate(section.items if isinstance(section, Sequence) else ()):
-            model, faults = validate(Commands, node, plain(node), node.place)
-            for fault in faults:
-                self._faults.add(fault)
-            if model is None or not self._common(node, model, keys=("topic", "reply")) or faults:
+            model, errors = validate(Commands, node, plain(node), node.place)
+            for error in errors:
+                self._faults.add(error)
+            if model is None or not self._common(node, model, keys=("topic", "reply")) or errors:
                 continue
             uplink = self._uplinks[model.uplink]
             self.topics.count_subscription(uplink, model.topic, node.place)
@@ -104,21 +109,24 @@ class Rules:
                 text = getattr(model, key)
                 if not text:
                     continue
-                where = locate(node, (key,), node.place)
-                for use, topic in self._rendered(model, text, where, purpose):
+                position = locate(node, (key,), node.place)
+                for use, topic in self._rendered(model, text, position, purpose):
                     self.topics.claim(uplink, topic, use)
             self.selection.check_writable(node, model.match, model.where)
             rules.append(CommandRule(index=index, uplink=model.uplink, model=model, path=("commands", index)))
         return tuple(rules)
 
     def history(self, model: HistorySection | None, journal: Node | None) -> None:
-        """That the patterns of `journal: history` match something; nothing written is everything there is."""
+        """Check that the `match` patterns of `journal: history`, if given, match a tag.
+
+        The default is all tags.
+        """
         node = journal.items.get("history") if isinstance(journal, Mapping) else None
         if model is not None and isinstance(node, Mapping) and "match" in node.items:
             self.selection.check(node, model.match)
 
     def _common(self, node: Node, model: Publish | Commands, *, keys: Iterable[str]) -> bool:
-        """Uplink, patterns and placeholders; whether the topics can be looked at."""
+        """Validate a rule's uplink, patterns and placeholders. Return whether its topics can be checked."""
         is_sound = self.selection.check(node, model.match)
         is_sound = is_sound and self.selection.check_where(node, model.match, model.where)
         self.selection.check_rename(node, model.rename)
@@ -130,7 +138,9 @@ class Rules:
         return self.topics.uplink(model.uplink, node) is not None and is_sound
 
     def _keys_fit(self, node: Node, model: Publish | Commands) -> bool:
-        """Whether the rule says what its uplink leaves to users, and nothing else."""
+        """Return whether the rule has the keys that its uplink requires, and none that the uplink does not
+        allow.
+        """
         uplink = self._uplinks.get(model.uplink)
         section = "publish" if isinstance(model, Publish) else "commands"
         keys = None if uplink is None else uplink.model.rule_keys(section)
@@ -157,31 +167,34 @@ class Rules:
             expected = f"traffic: {one_of(shares)}, or shares below 100%"
             self._fault(node, (), f"no traffic, and the classes of '{uplink.name}' take 100%", expected)
 
-    def _claim_metrics(self, rule: Publish, place: FilePosition) -> None:
-        """A tag that is a metric of a node is so once; report one example for two rules."""
+    def _claim_metrics(self, rule: Publish, position: FilePosition) -> None:
+        """Check that each metric name is used only once per device and uplink.
+
+        Report one example per pair of rules.
+        """
         for device, tags in self.selection.matching(rule.match, rule.where):
             for tag in tags:
                 name = rule.metric_name(tag)
-                first, owner = self._metrics.setdefault((rule.uplink, device.name, name), (place, tag))
-                if (first, owner) != (place, tag) and (first, place) not in self._clashes:
-                    self._clashes.add((first, place))
+                first, owner = self._metrics.setdefault((rule.uplink, device.name, name), (position, tag))
+                if (first, owner) != (position, tag) and (first, position) not in self._clashes:
+                    self._clashes.add((first, position))
                     expected = f"each metric once for this uplink (first: {first})"
-                    self._faults.add((place, f"{device.name}/{name} again for '{rule.uplink}'", expected))
+                    self._faults.add((position, f"{device.name}/{name} again for '{rule.uplink}'", expected))
 
     def _fault(self, node: Node, path: tuple[PathPart, ...], found: str, expected: str) -> None:
         self._faults.add((locate(node, path, node.place), found, expected))
 
     def _rendered(
-        self, rule: Publish | Commands, text: str, place: FilePosition, purpose: str
+        self, rule: Publish | Commands, text: str, position: FilePosition, purpose: str
     ) -> Iterator[tuple[Use, str]]:
-        """Every topic of a rule with the point or device it is for."""
-        pieces = re.split(r"\{([^{}]*)\}", text)
-        per_tag = "tag" in pieces[1::2]
+        """Yield each topic that a rule produces, with the point or device that uses it."""
+        parts = re.split(r"\{([^{}]*)\}", text)
+        per_tag = "tag" in parts[1::2]
         tells_device = isinstance(rule, Publish) and rule.tells_device
         missing: set[str] = set()
         for device, tags in self.selection.matching(rule.match, rule.where):
             base = {**self._names, "device": device.name}
-            around_tag = None if rule.rename else _around_tag(pieces, {**device.attributes, **base})
+            around_tag = None if rule.rename else _around_tag(parts, {**device.attributes, **base})
             for tag in tags:
                 spec = device.tags[tag]
                 if isinstance(rule, Commands) and not spec.point.writable:
@@ -192,40 +205,42 @@ class Rules:
                 if around_tag is not None and not spec.model.attributes:
                     topic = tag.join(around_tag)
                     if len(topic) <= _SHORT:
-                        yield Use(place, purpose, owner), topic
+                        yield Use(position, purpose, owner), topic
                         continue
                 values = {**attributes_of(device, spec), **base, "tag": tag}
                 for name, table in rule.rename.items():
                     if name in values:
                         values[name] = table.get(values[name], values[name])
-                if absent := [name for name in pieces[1::2] if name not in values]:
+                if absent := [name for name in parts[1::2] if name not in values]:
                     for name in absent:
                         if name not in missing:
                             found = f"{{{name}}}, which device {device.name} does not have"
                             self._faults.add(
-                                (place, found, f"attributes: {{{name}: …}} in every device that matches")
+                                (position, found, f"attributes: {{{name}: …}} in every device that matches")
                             )
                         missing.add(name)
                     continue
-                topic = "".join(values[piece] if odd % 2 else piece for odd, piece in enumerate(pieces))
+                topic = "".join(values[part] if index % 2 else part for index, part in enumerate(parts))
                 if len(topic.encode()) > TOPIC_BYTES_MAX:
                     self._faults.add(
-                        (place, f"a topic of {len(topic.encode())} bytes", f"at most {TOPIC_BYTES_MAX}")
+                        (position, f"a topic of {len(topic.encode())} bytes", f"at most {TOPIC_BYTES_MAX}")
                     )
                     return
-                yield Use(place, purpose, owner), topic
+                yield Use(position, purpose, owner), topic
 
 
-def _around_tag(pieces: list[str], values: dict[str, str]) -> list[str] | None:
-    """The texts around each {tag} in a topic's pieces; None where tags differ in more than their name."""
+def _around_tag(parts: list[str], values: dict[str, str]) -> list[str] | None:
+    """Return the fixed strings around each {tag} in a topic, or None if it depends on more than the tag's
+    name.
+    """
     texts = [""]
-    for odd, piece in enumerate(pieces):
-        if odd % 2 == 0:
-            texts[-1] += piece
-        elif piece == "tag":
+    for index, part in enumerate(parts):
+        if index % 2 == 0:
+            texts[-1] += part
+        elif part == "tag":
             texts.append("")
-        elif piece in values and piece != "scan":
-            texts[-1] += values[piece]
+        elif part in values and part != "scan":
+            texts[-1] += values[part]
         else:
             return None
     return texts

@@ -1,4 +1,4 @@
-"""Plain scalars of YAML 1.2 (core schema, §10.3.2), and the words in which values are shown to people."""
+"""Resolves plain YAML 1.2 scalars (core schema, §10.3.2), and formats values for error messages."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 
 from gateway.config.tree import Atom
 
-NUMBER_CHARACTERS_MAX: Final = 64  # no register and no time needs more; keeps int() and float() cheap
+NUMBER_CHARACTERS_MAX: Final = 64  # enough for any register or timestamp; keeps int() and float() cheap
 
 _NULLS: Final = frozenset({"", "~", "null", "Null", "NULL"})
 _BOOLS: Final = {"true": True, "True": True, "TRUE": True, "false": False, "False": False, "FALSE": False}
@@ -23,7 +23,7 @@ _FIRST: Final = frozenset("-+.0123456789")
 
 
 class BadScalar(ValueError):
-    """A plain scalar that nobody can read in one way; `found` and `expected` say so."""
+    """A plain scalar is ambiguous or invalid. `found` and `expected` describe the error."""
 
     def __init__(self, found: str, expected: str) -> None:
         super().__init__(f"found {found}, expected {expected}")
@@ -32,7 +32,10 @@ class BadScalar(ValueError):
 
 
 def resolve(text: str) -> Atom:
-    """The value of a plain (unquoted) scalar. `no`, `on` and `1:20` stay text; raises `BadScalar`."""
+    """Return the value of a plain (unquoted) scalar.
+
+    `no`, `on` and `1:20` remain strings. Raises `BadScalar`.
+    """
     if text in _NULLS:
         return None
     if text[0] not in _FIRST:
@@ -58,14 +61,14 @@ def _short(text: str) -> str:
 
 
 def clip(text: str, limit: int = 60) -> str:
-    """Text cut for a message, without control characters and without user and password of a URL."""
+    """Truncate text for a message, masking control characters and the credentials in URLs."""
     text = _USER_INFO.sub(r"\1***@", text)
     text = "".join(letter if letter.isprintable() else "\N{REPLACEMENT CHARACTER}" for letter in text)
     return text if len(text) <= limit else text[: limit - 1] + "…"
 
 
 def shown(value: object) -> str:
-    """A value as it stands in a message after `found`."""
+    """Format a value for the "found …" part of an error message."""
     match value:
         case None:
             return "nothing"
@@ -82,16 +85,16 @@ def shown(value: object) -> str:
     return f"a {type(value).__name__}"
 
 
-def near(word: str, known: Iterable[str]) -> str | None:
-    """The known word that the user may have meant, if one is near."""
+def near(name: str, candidates: Iterable[str]) -> str | None:
+    """Return the candidate closest to a possibly misspelled name, or None if none is similar."""
     import difflib
 
-    close = difflib.get_close_matches(word.lower(), list(known), n=1, cutoff=0.6)
+    close = difflib.get_close_matches(name.lower(), list(candidates), n=1, cutoff=0.6)
     return close[0] if close else None
 
 
 def one_of(names: Iterable[str], limit: int = 32) -> str:
-    """`a, b or c`, cut where the list is long; `nothing, as there is none` where it is empty."""
+    """Format names as `a, b or c`, truncating long lists. An empty list gives `none, as none is defined`."""
     listed = list(names)
     if not listed:
         return "none, as none is defined"
@@ -102,14 +105,14 @@ def one_of(names: Iterable[str], limit: int = 32) -> str:
     return ", ".join(listed[:-1]) + " or " + listed[-1]
 
 
-def did_you_mean(word: str, known: Iterable[str]) -> str:
-    """` — did you mean 'host'?`, or nothing."""
-    meant = near(word, known)
-    return f" — did you mean '{meant}'?" if meant else ""
+def did_you_mean(name: str, candidates: Iterable[str]) -> str:
+    """Return a hint such as ` — did you mean 'host'?`, or an empty string."""
+    suggestion = near(name, candidates)
+    return f" — did you mean '{suggestion}'?" if suggestion else ""
 
 
-def choice(found: object, known: Iterable[str]) -> str:
-    """`a, b or c — did you mean 'a'?`: what to expect instead of a name that is not known."""
-    names = list(known)
-    hint = did_you_mean(found, names) if isinstance(found, str) and len(names) > 1 else ""
+def choice(value: object, candidates: Iterable[str]) -> str:
+    """Return the "expected" text for an unknown name: `a, b or c — did you mean 'a'?`"""
+    names = list(candidates)
+    hint = did_you_mean(value, names) if isinstance(value, str) and len(names) > 1 else ""
     return one_of(names) + hint

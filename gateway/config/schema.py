@@ -1,8 +1,8 @@
-"""JSON Schema of the whole file, made from the models, so that editors complete and explain what users write.
+"""Generates the configuration's JSON Schema from the models, for completion and help in editors.
 
-A schema sees one file at a time: references, templates and topics are checked by `check`. As templates may
-give what a device does not say, no key of a device or tag is required, and each may be null, which removes a
-template's.
+A schema covers one file at a time, so references, templates and topics are validated by `check`. Because a
+template can supply any setting, no key of a device or tag is required. Each may be null, which removes the
+template's value.
 """
 
 from __future__ import annotations
@@ -33,14 +33,15 @@ from gateway.config.virtual import VirtualDevice, VirtualTag
 
 Schema = dict[str, Any]
 DIALECT: Final = GenerateJsonSchema.schema_dialect  # https://json-schema.org/draft/2020-12/schema
-_NAME_PATTERN: Final = r"^[^\s/+#{}]{1,128}$"  # wider than NAME: what \w means differs between editors
+# more permissive than NAME, because editors interpret \w differently
+_NAME_PATTERN: Final = r"^[^\s/+#{}]{1,128}$"
 _TAG_NAME_PATTERN: Final = r"^([^\s/+#{}]|\{n\}){1,128}$"
-_OF_BRIDGE: Final = ("link", "at", "expr", "result")  # which a bridge says elsewhere
+_OF_BRIDGE: Final = ("link", "at", "expr", "result")  # keys that a bridge specifies in other ways
 _REFERENCE: Final = "#/$defs/"
 
 
 def schema(kinds: Kinds) -> Schema:
-    """The schema of gateway.yaml and of the files it includes, JSON Schema 2020-12."""
+    """Return the JSON Schema (2020-12) of gateway.yaml and the files that it includes."""
     named: dict[str, list[type[Model]]] = {
         "link": [link for models in kinds.drivers.values() for link in _links(models)],
         "device": [*(models.device for models in kinds.drivers.values()), VirtualDevice],
@@ -52,7 +53,7 @@ def schema(kinds: Kinds) -> Schema:
     ends = [mark for _, model in sections for mark in driver_ends(model).values()]
     named["end"] = [model for mark in ends for model in mark.models(kinds.documents.values())]
     served = [models.server for models in kinds.drivers.values() if models.server is not None]
-    named["exposure"] = [model for one in served for model in (one.exposure, one.point)]
+    named["exposure"] = [model for server in served for model in (server.exposure, server.point)]
     single: list[type[Model]] = [
         *shipped,
         ConsoleSection,
@@ -67,27 +68,33 @@ def schema(kinds: Kinds) -> Schema:
     ]
     every = single + [model for models in named.values() for model in models]
     _, generated = models_json_schema([(model, "validation") for model in every], by_alias=True)
-    definitions: Schema = {name: _tidy(one) for name, one in generated["$defs"].items()}
+    definitions: Schema = {name: _tidy(definition) for name, definition in generated["$defs"].items()}
     for name in _reachable(definitions, [_ref(model) for model in named["device"] + named["tag"]]):
         _loosen(definitions[name])
     for model in named["tag"]:
         definitions[model.__name__]["properties"]["repeat"] = REPEAT_SCHEMA
     definitions["scan"] = {"anyOf": [dict(DURATION_SCHEMA), {"const": "continuous"}, _ref(ScanSection)]}
-    both: list[tuple[type[Model], type[Model]]] = [
+    device_tag_models: list[tuple[type[Model], type[Model]]] = [
         *((models.device, models.tag) for models in kinds.drivers.values()),
         (VirtualDevice, VirtualTag),
     ]
-    definitions["template"] = {"anyOf": [_device(definitions, device, tag, ()) for device, tag in both]}
-    definitions["device"] = {"anyOf": [_device(definitions, device, tag, ("use",)) for device, tag in both]}
-    definitions["exposure"] = {"anyOf": [_exposure(definitions, one) for one in served]}
-    definitions["bridge"] = {"anyOf": [_ref(DeviceBridge), *(_bridge(definitions, one) for one in served)]}
+    definitions["template"] = {
+        "anyOf": [_device(definitions, device, tag, ()) for device, tag in device_tag_models]
+    }
+    definitions["device"] = {
+        "anyOf": [_device(definitions, device, tag, ("use",)) for device, tag in device_tag_models]
+    }
+    definitions["exposure"] = {"anyOf": [_exposure(definitions, server) for server in served]}
+    definitions["bridge"] = {
+        "anyOf": [_ref(DeviceBridge), *(_bridge(definitions, server) for server in served)]
+    }
     single_keys: Schema = {key: _left_out(reason) for key, reason in unusable.items()}
     listed_keys: Schema = {}
     for section, model in sections:
         keys = listed_keys if section.declared.list_of else single_keys
         keys[section.key] = _feature_section(definitions, section, model, kinds)
     properties = _sections(named, single_keys, listed_keys)
-    wanted = _reachable(definitions, properties)
+    used = _reachable(definitions, properties)
     return {
         "$schema": DIALECT,
         "title": "Edge gateway configuration",
@@ -96,12 +103,12 @@ def schema(kinds: Kinds) -> Schema:
         "type": "object",
         "properties": properties,
         "additionalProperties": False,
-        "$defs": {name: definitions[name] for name in sorted(wanted)},
+        "$defs": {name: definitions[name] for name in sorted(used)},
     }
 
 
 def schema_text(kinds: Kinds) -> str:
-    """The schema as the file configs/gateway.schema.json holds it; the same for the same models."""
+    """Return the schema as stored in configs/gateway.schema.json. The output is deterministic."""
     return json.dumps(schema(kinds), indent=2, ensure_ascii=False) + "\n"
 
 
@@ -113,11 +120,14 @@ def _feature_section(
     if not is_shipped(section.feature):  # its models get a prefix, as the gateway's may have the same names
         prefix = f"{section.feature.name}."
         try:
-            own = model.model_json_schema(by_alias=True, ref_template=f"{_REFERENCE}{prefix}{{model}}")
-        except Exception as error:  # noqa: BLE001 - the schema gives the reason, and has all other sections
+            model_schema = model.model_json_schema(
+                by_alias=True, ref_template=f"{_REFERENCE}{prefix}{{model}}"
+            )
+        # the schema states the reason and still includes all other sections
+        except Exception as error:  # noqa: BLE001
             return _left_out(failure_of(section.feature, error))
-        inner = own.pop("$defs", {})
-        definitions |= {prefix + key: _tidy(value) for key, value in {name: own, **inner}.items()}
+        inner = model_schema.pop("$defs", {})
+        definitions |= {prefix + key: _tidy(value) for key, value in {name: model_schema, **inner}.items()}
         name = prefix + name
     for key, mark in driver_ends(model).items():
         fields = definitions[name]["properties"]
@@ -174,7 +184,9 @@ def _ref(model: type[Model]) -> Schema:
 
 
 def _any(models: list[type[Model]]) -> Schema:
-    """One of the kinds; `driver` or `kind` is a constant in each, which tells them apart."""
+    """Return a schema that matches exactly one of the models, distinguished by the constant `driver` or
+    `kind`.
+    """
     return _ref(models[0]) if len(models) == 1 else {"oneOf": [_ref(model) for model in models]}
 
 
@@ -196,7 +208,7 @@ def _links(models: DriverModels) -> list[type[Model]]:
 
 
 def _exposure(definitions: Schema, models: ServerModels) -> Schema:
-    """An entry of `expose` with its points."""
+    """Return the schema of an `expose` entry, including its points."""
     result: Schema = copy.deepcopy(definitions[models.exposure.__name__])
     result["properties"]["points"] = {
         "description": "Points by device/tag; `*` is any text, with `stride` between their addresses.",
@@ -208,17 +220,19 @@ def _exposure(definitions: Schema, models: ServerModels) -> Schema:
 
 
 def _bridge(definitions: Schema, models: ServerModels) -> Schema:
-    """An entry of `bridge` that leads to a server: what an entry of `expose` and its point say, in one."""
+    """Return the schema of a bridge to a server, which combines the keys of an `expose` entry and of its
+    point.
+    """
     result: Schema = copy.deepcopy(definitions[ServerBridge.__name__])
     entry, point = (definitions[model.__name__] for model in (models.exposure, models.point))
-    own = {**entry["properties"], **point["properties"]}
+    properties = {**entry["properties"], **point["properties"]}
     required = [*entry.get("required", ()), *point.get("required", ())]
     result["properties"]["to"] = {
         "description": "Where it shows.",
         "type": "object",
         "properties": {
             "point": {"type": "string", "description": "Server link and address: `hmi/hr:10`."},
-            **{key: one for key, one in own.items() if key not in _OF_BRIDGE},
+            **{key: field_schema for key, field_schema in properties.items() if key not in _OF_BRIDGE},
         },
         "required": ["point", *(key for key in required if key not in _OF_BRIDGE)],
         "additionalProperties": False,
@@ -228,7 +242,7 @@ def _bridge(definitions: Schema, models: ServerModels) -> Schema:
 
 
 def _device(definitions: Schema, device: type[Model], tag: type[Model], keys: tuple[str, ...]) -> Schema:
-    """A device with what templates add: `tags`, `defaults` and, in a device, `use`."""
+    """Return the schema of a device or template, with `tags`, `defaults` and, for a device, `use`."""
     result: Schema = copy.deepcopy(definitions[device.__name__])
     reference = _ref(tag)
     tags = [reference, *([_ref(VirtualTag)] if tag is not VirtualTag else []), {"type": "null"}]
@@ -249,16 +263,16 @@ def _device(definitions: Schema, device: type[Model], tag: type[Model], keys: tu
 
 
 def _reachable(definitions: Schema, start: Any) -> set[str]:
-    """Names of the definitions that `start` refers to, directly or through others."""
+    """Return the names of the definitions that `start` refers to, directly or indirectly."""
     names: set[str] = set()
     waiting = [start]
     while waiting:
-        one = waiting.pop()
-        if isinstance(one, list):
-            waiting.extend(one)
-        elif isinstance(one, dict):
-            waiting.extend(one.values())
-            name = str(one.get("$ref", "")).removeprefix(_REFERENCE)
+        node = waiting.pop()
+        if isinstance(node, list):
+            waiting.extend(node)
+        elif isinstance(node, dict):
+            waiting.extend(node.values())
+            name = str(node.get("$ref", "")).removeprefix(_REFERENCE)
             if name in definitions and name not in names:
                 names.add(name)
                 waiting.append(definitions[name])
@@ -266,29 +280,31 @@ def _reachable(definitions: Schema, start: Any) -> set[str]:
 
 
 def _loosen(definition: Schema) -> None:
-    """Nothing required, and null allowed: a template may give it, and null removes what it gives."""
+    """Make all properties optional and nullable: a template may supply them, and null removes the template's
+    value.
+    """
     definition.pop("required", None)
-    for key, one in definition.get("properties", {}).items():
-        definition["properties"][key] = _nullable(one)
+    for key, field_schema in definition.get("properties", {}).items():
+        definition["properties"][key] = _nullable(field_schema)
 
 
-def _nullable(one: Schema) -> Schema:
-    rest = {key: value for key, value in one.items() if key in {"description", "default"}}
-    inner = {key: value for key, value in one.items() if key not in rest}
+def _nullable(field_schema: Schema) -> Schema:
+    rest = {key: value for key, value in field_schema.items() if key in {"description", "default"}}
+    inner = {key: value for key, value in field_schema.items() if key not in rest}
     choices = list(inner["anyOf"]) if set(inner) == {"anyOf"} else [inner]
     if {"type": "null"} not in choices:
         choices.append({"type": "null"})
     return {"anyOf": choices, **rest}
 
 
-def _tidy(one: Any) -> Any:
-    """Without the generated titles, which repeat the key, and without null defaults, which say nothing."""
-    if isinstance(one, list):
-        return [_tidy(item) for item in one]
-    if not isinstance(one, dict):
-        return one
+def _tidy(node: Any) -> Any:
+    """Return the schema without generated titles, which only repeat the key, and without null defaults."""
+    if isinstance(node, list):
+        return [_tidy(item) for item in node]
+    if not isinstance(node, dict):
+        return node
     tidy: Schema = {}
-    for key, value in one.items():
+    for key, value in node.items():
         if key == "properties":
             tidy[key] = {name: _tidy(item) for name, item in value.items()}
         elif key == "pattern" and value == NAME:

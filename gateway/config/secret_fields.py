@@ -1,4 +1,4 @@
-"""Where the models expect secrets: the structure of a configuration, reduced to its marks."""
+"""Describes the structure of a configuration in terms of its secret annotations, to locate secret fields."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
 
     models: tuple[type[BaseModel], ...] = ()  # any of them describes the keys of a mapping
     keys: dict[str, Shape] = {}  # keys that the loader handles without a model
-    entries: Shape | None = None  # of a list, or of a mapping with names of the user's
+    entries: Shape | None = None  # shape of the items of a list, or of a mapping with user-defined keys
     mark: SecretMark | FileRef | NotSecret | None = None
     is_text: bool = False
 
@@ -50,8 +50,8 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True):
         """Return the shape of the value of `key`, or None if the key is unknown."""
         if key in self.keys:
             return self.keys[key]
-        found = [shape for model in self.models if (shape := fields_of(model).get(key)) is not None]
-        return _union(found) if found else self.entries
+        shapes = [shape for model in self.models if (shape := fields_of(model).get(key)) is not None]
+        return _union(shapes) if shapes else self.entries
 
 
 @cache
@@ -108,14 +108,14 @@ def root_shape(kinds: Kinds, named: Iterable[str]) -> Shape:
     `named`: the drivers that the file names. Of the shipped drivers only these are imported. That is
     enough because they declare secrets only in links, sources and destinations, which name their driver.
     """
-    wanted = {*named, kinds.implicit_driver}
+    driver_names = {*named, kinds.implicit_driver}
 
-    def is_wanted(kind: str) -> bool:
-        return kind in wanted or kind not in kinds.shipped
+    def is_needed(kind: str) -> bool:
+        return kind in driver_names or kind not in kinds.shipped
 
-    names = dict.fromkeys([*wanted, *kinds.installed()])
-    drivers = [kinds.drivers[kind] for kind in names if is_wanted(kind) and kind in kinds.drivers]
-    documents = [kinds.documents[kind] for kind in names if is_wanted(kind) and kind in kinds.documents]
+    names = dict.fromkeys([*driver_names, *kinds.installed()])
+    drivers = [kinds.drivers[kind] for kind in names if is_needed(kind) and kind in kinds.drivers]
+    documents = [kinds.documents[kind] for kind in names if is_needed(kind) and kind in kinds.documents]
     servers = [driver.server for driver in drivers if driver.server is not None]
     tag = _any_of(driver.tag for driver in drivers)
     device = Shape(

@@ -33,52 +33,52 @@ class SecretPlaceholders:
         """Return the text with placeholders. Placeholders that it has already stay."""
         return replace_secrets(text, find_suspects(text, self._kinds), self._placeholder)
 
-    def restore(self, name: str, text: str, known: Iterable[str]) -> str:
-        """Return the text of the file `name` with its secrets, which are taken from the files `known`.
+    def restore(self, name: str, text: str, file_texts: Iterable[str]) -> str:
+        """Return the text of the file `name` with its secrets, which are taken from the files `file_texts`.
 
         Raises `ConfigError` if a secret is in none of them, or if its placeholder was moved to a place where
         the secret would be shown.
         """
-        wanted = set(_HIDDEN.findall(text))
-        if not wanted:
+        placeholders = set(_HIDDEN.findall(text))
+        if not placeholders:
             return text
-        found, declared = self._look_up(wanted, known)
+        secrets, declared = self._look_up(placeholders, file_texts)
         hidden = find_suspects(text, self._kinds) if declared else []
 
         def secret_of(match: re.Match[str]) -> str:
             line = text.count("\n", 0, match.start()) + 1
-            where = f"{name}:{line}: found {match[0]}"
-            if match[0] not in found:
-                raise ConfigError(f"{where}, whose secret is not known any more: type it again")
+            prefix = f"{name}:{line}: found {match[0]}"
+            if match[0] not in secrets:
+                raise ConfigError(f"{prefix}, whose secret is not known any more: type it again")
             if match[0] in declared and not any(span.start <= match.start() < span.end for span in hidden):
                 if not parse(text).is_whole:
                     return match[0]  # the check reports the syntax error
                 raise ConfigError(
-                    f"{where} where its secret would be visible, expected it as the value of a secret key: "
+                    f"{prefix} where its secret would be visible, expected it as the value of a secret key: "
                     "move it back or delete it"
                 )
-            return found[match[0]] if "\r" in text else found[match[0]].replace("\r\n", "\n")
+            return secrets[match[0]] if "\r" in text else secrets[match[0]].replace("\r\n", "\n")
 
         return _HIDDEN.sub(secret_of, text)
 
-    def _look_up(self, wanted: set[str], known: Iterable[str]) -> tuple[dict[str, str], set[str]]:
+    def _look_up(self, placeholders: set[str], file_texts: Iterable[str]) -> tuple[dict[str, str], set[str]]:
         """Return secrets by their placeholders, and the placeholders of those that the schema declares."""
-        found: dict[str, str] = {}
+        secrets: dict[str, str] = {}
         declared: set[str] = set()
 
-        def note(secret: str) -> str:
-            found.setdefault(self._placeholder(secret), secret)
+        def record(secret: str) -> str:
+            secrets.setdefault(self._placeholder(secret), secret)
             return secret
 
-        for text in dict.fromkeys(known):
+        for text in dict.fromkeys(file_texts):
             for secret in find_suspects(text, self._kinds):
-                written = note(text[secret.start : secret.end])
+                written = record(text[secret.start : secret.end])
                 if secret.key and not secret.is_disguised:
                     declared.add(self._placeholder(written))
-            hide_secrets(text, note)  # drafts of earlier releases have placeholders for parts of values
-            if wanted <= found.keys():
+            hide_secrets(text, record)  # drafts of earlier releases have placeholders for parts of values
+            if placeholders <= secrets.keys():
                 break
-        return found, declared
+        return secrets, declared
 
     def _placeholder(self, secret: str) -> str:
         if is_placeholder(secret):

@@ -14,8 +14,9 @@ from gateway.config.kinds import Kinds
 from gateway.config.scalars import clip
 
 _ERROR: Final = re.compile(r"((.*?):(\d+):\d+: found )(.*?)(, expected .*)", re.DOTALL)
-_ONLY_THE_KEY: Final = re.compile(r"the secret '[\w.-]+' in the YAML")  # stars would show the word to guess
-_DISTINCT: Final = 16  # characters: a shorter secret could be a word of the advice by chance
+# not masked, because masking the key name would reveal a secret equal to it
+_ONLY_THE_KEY: Final = re.compile(r"the secret '[\w.-]+' in the YAML")
+_DISTINCT: Final = 16  # characters; a shorter secret could match a word in the "expected" text by chance
 _CUT_MIN: Final = 4
 
 
@@ -28,27 +29,29 @@ def hide_in_errors(errors: Iterable[str], read: Callable[[Path], bytes], kinds: 
             text = read(Path(file)).decode(errors="replace")
         except (OSError, ValueError):  # a pipe, for example
             return None
-        found: list[tuple[range, str]] = []
+        file_secrets: list[tuple[range, str]] = []
         line, position = 1, 0
         for secret in find_secrets(text, kinds):
             line, position = line + text.count("\n", position, secret.start), secret.start
             written = text[secret.start : secret.end]
-            found.append((range(line, line + written.count("\n") + 1), secret.value or written.strip("\"'")))
-        return found
+            file_secrets.append(
+                (range(line, line + written.count("\n") + 1), secret.value or written.strip("\"'"))
+            )
+        return file_secrets
 
     def hidden(error: str) -> str:
         match = _ERROR.fullmatch(error)
         if match is None or _ONLY_THE_KEY.fullmatch(match[4]):
             return error
-        place, file, line, found, expected = match.groups()
+        prefix, file, line, found, expected = match.groups()
         secrets = secrets_of(file)
         if secrets is None:
-            return place + replace_spans(found, web_paths(found), lambda _: STARS) + expected
+            return prefix + replace_spans(found, web_paths(found), lambda _: STARS) + expected
         for value in [value for lines, value in secrets if value and int(line) in lines]:
             for quoted in (value, clip(value, len(value) + len(STARS))):
                 found = _without(found, quoted)
                 expected = _without(expected, quoted) if len(quoted) >= _DISTINCT else expected
-        return place + found + expected
+        return prefix + found + expected
 
     return tuple(map(hidden, errors))
 

@@ -15,55 +15,61 @@ from gateway.config.tree import FilePosition, Mapping, Sequence, is_null, plain
 from gateway.config.values import NAME_EXPECTED, is_name
 
 DEFAULT_SCAN: Final = ScanClass(name="normal", every_ns=1_000_000_000)
-"""The scan class of tags that name none, where the section `scan` does not define it."""
+"""The default scan class of tags, used unless the `scan` section redefines it."""
 
 
-def read_section(model: type[Model], key: str, root: Mapping, faults: Collector) -> Any:
-    """A section that is one model; None where it has faults."""
+def read_section(model: type[Model], key: str, root: Mapping, errors: Collector) -> Any:
+    """Validate a section that consists of a single model. Return the model, or None if it has errors."""
     node = root.items.get(key)
     if node is None or is_null(node):
         node = Mapping(root.places.get(key, root.place))
         if model is GatewaySection:
-            faults.add((node.place, "no 'gateway'", "gateway: {name: NAME, site: SITE}"))
+            errors.add((node.place, "no 'gateway'", "gateway: {name: NAME, site: SITE}"))
             return None
-    result, found = validate(model, node, plain(node), root.places.get(key, root.place))
-    for fault in found:
-        faults.add(fault)
-    return None if found else result
+    result, model_errors = validate(model, node, plain(node), root.places.get(key, root.place))
+    for error in model_errors:
+        errors.add(error)
+    return None if model_errors else result
 
 
-def read_console(root: Mapping, faults: Collector) -> ConsoleSection | None:
+def read_console(root: Mapping, errors: Collector) -> ConsoleSection | None:
     """Return `console` with absolute paths, or None if it has errors."""
-    console: ConsoleSection | None = read_section(ConsoleSection, "console", root, faults)
+    console: ConsoleSection | None = read_section(ConsoleSection, "console", root, errors)
     if console is None or console.openid is None:
         return console
     node = root.items["console"]
     assert isinstance(node, Mapping)
-    openid = with_files(console.openid, node.items["openid"], node.places["openid"], faults)
+    openid = with_files(console.openid, node.items["openid"], node.places["openid"], errors)
     return console.model_copy(update={"openid": openid})
 
 
-def read_scans(root: Mapping, faults: Collector) -> dict[str, ScanClass]:
-    """`scan`: the scan classes by name, with the default one."""
+def read_scans(root: Mapping, errors: Collector) -> dict[str, ScanClass]:
+    """Return the scan classes of the `scan` section by name, including the default class."""
     scans: dict[str, ScanClass] = {}
     section = root.items.get("scan")
     if isinstance(section, Mapping):
         for name, node in section.items.items():
-            place: FilePosition = section.places[name]
+            position: FilePosition = section.places[name]
             if not is_name(name):
-                faults.add((place, f"{shown(name)} as the name of a scan class", NAME_EXPECTED))
+                errors.add((position, f"{shown(name)} as the name of a scan class", NAME_EXPECTED))
                 continue
             value = plain(node)
             if value == "continuous":
                 scans[str(name)] = ScanClass(name=str(name), every_ns=CONTINUOUS)
                 continue
             data = value if isinstance(node, Mapping) else {"every": value}
-            model, found = validate(
-                ScanSection, node, data, node.place if isinstance(node, Sequence) else place
+            model, model_errors = validate(
+                ScanSection, node, data, node.place if isinstance(node, Sequence) else position
             )
-            for where, what, expected in found:
-                where = where if isinstance(node, Mapping) else node.place
-                faults.add((where, what, f"{expected}, or continuous" if what == shown(value) else expected))
+            for error_position, found_text, expected in model_errors:
+                error_position = error_position if isinstance(node, Mapping) else node.place
+                errors.add(
+                    (
+                        error_position,
+                        found_text,
+                        f"{expected}, or continuous" if found_text == shown(value) else expected,
+                    )
+                )
             every_ns = model.every_ns if model is not None else DEFAULT_SCAN.every_ns
             spread = model.spread if model is not None else False
             scans[str(name)] = ScanClass(name=str(name), every_ns=every_ns, spread=spread)

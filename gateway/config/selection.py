@@ -1,4 +1,4 @@
-"""Which tags a rule is about, and that everything it names is there."""
+"""Selects the tags that a rule matches, and checks that the names in the rule exist."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from gateway.config.tree import Node
 from gateway.core.errors import PathPart
 from gateway.core.pattern import ANY, EXCLUDE, Where, glob
 
-NAMES = ("device", "tag")  # what `match` is about
+NAMES = ("device", "tag")  # the names that `match` selects by
 OF_GATEWAY = ("site", "gateway")
 
 
 class Selection:
-    """The tags of a configuration, as rules choose them."""
+    """Matches rule patterns against the tags of a configuration."""
 
     def __init__(
         self,
@@ -29,7 +29,10 @@ class Selection:
         is_whole: bool,
         faults: Collector,
     ) -> None:
-        """`names`: site and gateway. `attributes`: the users' own. See `Rules`."""
+        """`names` holds the site and gateway names, and `attributes` the user-defined attribute names.
+
+        See `Rules`.
+        """
         self._names = names
         self._devices = devices
         self._attributes = attributes
@@ -40,29 +43,29 @@ class Selection:
     def matching(
         self, patterns: Iterable[str], where: Mapping[str, Iterable[str]] | None = None
     ) -> Iterator[tuple[DeviceSpec, list[str]]]:
-        """Devices with those of their tags that a rule takes in."""
+        """Yield each matching device with the names of its tags that the rule selects."""
         include = [_split(pattern) for pattern in patterns if not pattern.startswith(EXCLUDE)]
         exclude = [_split(pattern[1:]) for pattern in patterns if pattern.startswith(EXCLUDE)]
-        wanted = Where((where or {}).items())
+        conditions = Where((where or {}).items())
         for device in self._devices.values():
-            takes = [tag for name, tag in include if name.fullmatch(device.name)]
+            includes = [tag for name, tag in include if name.fullmatch(device.name)]
             drops = [tag for name, tag in exclude if name.fullmatch(device.name)]
-            if not drops and not wanted and any(pattern.pattern == ANY for pattern in takes):
+            if not drops and not conditions and any(pattern.pattern == ANY for pattern in includes):
                 if device.tags:
                     yield device, list(device.tags)
                 continue
             tags = [
                 tag
                 for tag, spec in device.tags.items()
-                if any(pattern.fullmatch(tag) for pattern in takes)
+                if any(pattern.fullmatch(tag) for pattern in includes)
                 and not any(pattern.fullmatch(tag) for pattern in drops)
-                and (not wanted or wanted.takes(attributes_of(device, spec)))
+                and (not conditions or conditions.takes(attributes_of(device, spec)))
             ]
             if tags:
                 yield device, tags
 
     def check(self, node: Node, patterns: tuple[str, ...]) -> bool:
-        """Whether `match` can be used; what is wrong with it is told."""
+        """Validate the `match` patterns, report any errors, and return whether they are usable."""
         is_sound = True
         for position, pattern in enumerate(patterns):
             device, slash, tag = pattern.removeprefix(EXCLUDE).partition("/")
@@ -84,13 +87,15 @@ class Selection:
     def check_where(
         self, node: Node, patterns: tuple[str, ...], where: Mapping[str, tuple[str, ...]]
     ) -> bool:
-        """Whether some tag meets `where`; what is wrong with it is told."""
-        known = [name for name in (*PLACEHOLDERS, *self._attributes) if name not in (*NAMES, *OF_GATEWAY)]
+        """Validate the `where` conditions, report any errors, and return whether a tag satisfies them."""
+        valid_names = [
+            name for name in (*PLACEHOLDERS, *self._attributes) if name not in (*NAMES, *OF_GATEWAY)
+        ]
         is_sound = True
         for name, texts in where.items():
-            if name not in known:
+            if name not in valid_names:
                 found = f"the attribute {shown(name)}"
-                self._fault(node, ("where", name), found, choice(name, known))
+                self._fault(node, ("where", name), found, choice(name, valid_names))
                 is_sound = False
                 continue
             for position, text in enumerate(texts if self._is_whole else ()):
@@ -108,7 +113,7 @@ class Selection:
     def check_writable(
         self, node: Node, patterns: tuple[str, ...], where: Mapping[str, tuple[str, ...]]
     ) -> None:
-        """Tell where tags match a rule for commands, and none of them can be written."""
+        """Report an error if a command rule matches tags but none of them is writable."""
         matches = False
         for device, tags in self.matching(patterns, where):
             matches = matches or bool(tags)
@@ -119,11 +124,11 @@ class Selection:
             self._unmatched(node, ("match",), found, "a pattern that matches a tag with write:")
 
     def check_rename(self, node: Node, tables: Mapping[str, Mapping[str, str]]) -> None:
-        """Tell of names in `rename` that nothing has."""
-        known = [*PLACEHOLDERS, *self._attributes]
+        """Report names in `rename` that do not exist, and new names that are invalid."""
+        valid_names = [*PLACEHOLDERS, *self._attributes]
         for name, table in tables.items():
-            if name not in known:
-                self._fault(node, ("rename", name), f"names of {shown(name)}", choice(name, known))
+            if name not in valid_names:
+                self._fault(node, ("rename", name), f"names of {shown(name)}", choice(name, valid_names))
                 continue
             for old, new in table.items():
                 values = self._values_of(name)
@@ -137,7 +142,7 @@ class Selection:
                     self._fault(node, ("rename", name, old), found, "a name of its own for each device")
 
     def _values_of(self, name: str) -> set[str]:
-        """What is there of a name or an attribute."""
+        """Return all values that a placeholder or attribute has in this configuration."""
         if name in self._names:
             return {self._names[name]}
         if name == "device":
@@ -154,25 +159,25 @@ class Selection:
     def _unmatched(
         self, node: Node, path: tuple[PathPart, ...], found: str, expected: str, *, device: str = "*"
     ) -> bool:
-        """As `Collector.unmatched`."""
+        """Report a pattern that matches nothing, as `Collector.unmatched` does."""
         return self._faults.unmatched((locate(node, path, node.place), found, expected), device=device)
 
     def _fault(self, node: Node, path: tuple[PathPart, ...], found: str, expected: str) -> None:
         self._faults.add((locate(node, path, node.place), found, expected))
 
 
-def _called_alike(names: Iterable[str], table: Mapping[str, str], one: str) -> list[str]:
-    """Others that get the name of this one."""
-    return sorted(name for name in names if name != one and table.get(name, name) == table[one])
+def _called_alike(names: Iterable[str], table: Mapping[str, str], original: str) -> list[str]:
+    """Return the other names that, after renaming, collide with the new name of the given one."""
+    return sorted(name for name in names if name != original and table.get(name, name) == table[original])
 
 
 def attributes_of(device: DeviceSpec, tag: TagSpec) -> dict[str, str]:
-    """What is said of a tag by the site, its link, its device and itself: the nearest counts."""
+    """Return a tag's attributes, merged from the site, link, device and tag. The most specific level wins."""
     return {**device.attributes, "scan": tag.model.scan, **tag.model.attributes}
 
 
 def listed(patterns: Iterable[str]) -> str:
-    """Patterns, for people."""
+    """Format patterns for an error message."""
     return one_of(map(shown, patterns))
 
 

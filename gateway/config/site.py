@@ -1,4 +1,6 @@
-"""The configuration as the rest of the gateway uses it: names resolved, templates merged, faults found."""
+"""The validated configuration as the rest of the gateway uses it, with names resolved
+and templates merged.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +40,7 @@ Spec = TypeVar("Spec")
 
 
 class LinkSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """One wire. `name` is the device's own where the device needs no link."""
+    """A validated link: one connection or port. An implicit link is named after its device."""
 
     name: str
     driver: str
@@ -47,7 +49,7 @@ class LinkSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_server(self) -> bool:
-        """Whether others connect to it, and it has no devices."""
+        """Whether this is a server link, which accepts connections and has no devices."""
         return isinstance(self.model, ServerLink)
 
 
@@ -60,7 +62,10 @@ class ScanClass(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DeviceSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """One device. `attributes` are what topics may name: link, template, unit and the user's own."""
+    """A validated device.
+
+    `attributes` are its topic placeholders: link, template, unit and user-defined ones.
+    """
 
     name: str
     link: str
@@ -70,17 +75,17 @@ class DeviceSpec(msgspec.Struct, frozen=True, kw_only=True):
     template: str | None
     attributes: dict[str, str]
     path: Path_
-    found: frozenset[str] = frozenset()  # names of the tags that its driver found: see `found_tags`
-    found_in: str = ""  # the file that has them
+    found: frozenset[str] = frozenset()  # names of the tags that the driver discovered: see `found_tags`
+    found_in: str = ""  # the file that stores the discovered tags
 
     def as_read(self) -> DeviceSpec:
-        """The device with the tags that its driver reads alone: without those calculated from others."""
+        """Return the device with only the tags that its driver reads, excluding virtual tags."""
         read = tags_with(self.tags, is_read)
         return self if read is self.tags else msgspec.structs.replace(self, tags=read)
 
 
 class UplinkSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """One northbound end."""
+    """A validated uplink (northbound connection)."""
 
     name: str
     kind: str
@@ -89,7 +94,7 @@ class UplinkSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PublishRule(msgspec.Struct, frozen=True, kw_only=True):
-    """One `publish:` rule; the first match of a rule does not hide later rules."""
+    """A validated `publish:` rule. A match does not prevent later rules from applying."""
 
     index: int
     uplink: str
@@ -99,12 +104,12 @@ class PublishRule(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_per_tag(self) -> bool:
-        """Whether each value is a message of its own; else one message holds a scan of a device."""
+        """Whether each value is sent as a separate message, rather than one message per device scan."""
         return "{tag}" in self.model.topic
 
     @property
     def about(self) -> str:
-        """Its topic, or what it is about where the uplink has no topics; for people."""
+        """A label for display: the rule's topic, or its patterns if the uplink has no topics."""
         return self.model.topic or ",".join(self.model.match)
 
 
@@ -125,22 +130,23 @@ class CallerSpec(msgspec.Struct, frozen=True, kw_only=True):
     token_digest: bytes  # SHA-256; the token itself is not kept
 
 
-class ExposedPoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):  # as `TagSpec`
+# gc=False for the same reason as in `TagSpec`
+class ExposedPoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """One point on one server. Points of a pattern share their model."""
 
     device: str
-    declared: Point  # as the template of the device has it, for all its devices
+    declared: Point  # the point as declared, which may be shared by all devices of a template
     model: Exposed
     path: Path_
 
     @property
     def point(self) -> Point:
-        """That of the device, made when somebody asks for it."""
+        """The point bound to its device, created on access."""
         return of_device(self.declared, self.device)
 
 
 class ExposeRule(msgspec.Struct, frozen=True, kw_only=True):
-    """One entry of `expose:`, its patterns worked out."""
+    """A validated `expose:` entry with its patterns expanded."""
 
     index: int
     link: str
@@ -149,12 +155,18 @@ class ExposeRule(msgspec.Struct, frozen=True, kw_only=True):
     path: Path_
 
     def said(self) -> tuple[object, ...]:
-        """What it says, wherever it is written: a server stays as long as this does."""
-        return (self.model, tuple((one.device, one.declared, one.model) for one in self.points))
+        """Return the rule's content without its file location, for comparison.
+
+        A server keeps running while it is unchanged.
+        """
+        return (
+            self.model,
+            tuple((exposed.device, exposed.declared, exposed.model) for exposed in self.points),
+        )
 
 
 class BridgedPoint(msgspec.Struct, frozen=True, kw_only=True):
-    """One point and the tags that it goes to."""
+    """A bridged source point with its target tag and optional quality tag."""
 
     source: Point
     target: Point
@@ -162,21 +174,24 @@ class BridgedPoint(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BridgeRule(msgspec.Struct, frozen=True, kw_only=True):
-    """One entry of `bridge:` that leads to devices, its pattern worked out. The others are `expose` rules."""
+    """A `bridge:` entry that targets devices, with its pattern expanded.
+
+    Bridges to servers become `expose` rules.
+    """
 
     index: int
-    model: Any  # DeviceBridge, which is made from this module
+    model: Any  # DeviceBridge, whose module imports this one
     points: tuple[BridgedPoint, ...]
     path: Path_
 
 
 class Site(msgspec.Struct, frozen=True, kw_only=True):
-    """A whole configuration without a fault. `directory` is where its main file is."""
+    """A complete, validated configuration. `directory` contains its main file."""
 
     version: str  # digest of what the user wrote: the same after reformatting or reordering of keys
     name: str
     site: str
-    time_zone: str | None = None  # of days and months; None: that of this machine
+    time_zone: str | None = None  # for day and month boundaries; None means the machine's zone
     directory: Path
     http: HostPort
     callers: dict[str, CallerSpec] = {}
@@ -184,7 +199,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     links: dict[str, LinkSpec]
     scans: dict[str, ScanClass]
     devices: dict[str, DeviceSpec]
-    has_windows: bool = False  # whether there are tags over time
+    has_windows: bool = False  # whether any tag uses a time-based function
     uplinks: dict[str, UplinkSpec]
     publish: tuple[PublishRule, ...]
     commands: tuple[CommandRule, ...]
@@ -196,7 +211,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     left_out_sections: frozenset[str] = frozenset()  # present, but their feature cannot be used
     left_out: tuple[str, ...] = ()  # a line for each part that does not run because of a feature
     sources: Sources
-    texts: DeviceTexts  # what the devices were made from
+    texts: DeviceTexts  # source text of the devices, to detect changes on reload
     locate: Callable[[Iterable[Problem]], list[str]]
 
     def section(self, kind: type[Spec]) -> Spec | None:
@@ -229,21 +244,24 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def devices_of(self, link: str) -> list[DeviceSpec]:
-        """What a link's driver has to do with."""
+        """Return the devices on a link, with only the tags that its driver reads."""
         return [device.as_read() for device in self.devices.values() if device.link == link]
 
     def exposed_on(self, link: str) -> list[ExposeRule]:
-        """What a server shows."""
+        """Return the `expose` rules of a server link."""
         return [rule for rule in self.expose if rule.link == link]
 
     def beside(self, before: Site) -> Site:
-        """The same site, with the devices of the one before that are as they were: none is there twice."""
+        """Return an equal site that reuses the unchanged device objects of `before`, to save memory."""
         return msgspec.structs.replace(
             self, devices=reused(self.devices, before.devices), sources=self.sources.beside(before.sources)
         )
 
     def without_text(self) -> Site:
-        """To be kept: with all worked out nobody asks for lines any more, and the files' tree is large."""
+        """Return a copy without the large YAML tree, for long-term use.
+
+        It can no longer report file positions.
+        """
         site = msgspec.structs.replace(self, locate=_no_lines)
         for key, spec in self.specs.items():
             if isinstance(spec, HoldsText):
@@ -251,9 +269,9 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
         return site
 
     def located(self, problems: Iterable[Problem]) -> list[str]:
-        """Problems that a room found, as `file:line:column: found …, expected …`, once for each place.
+        """Format problems from other packages as `file:line:column: found …, expected …`, without duplicates.
 
-        What came from a template is pointed out in the template, with the devices that use it.
+        A problem that comes from a template is reported at the template, with the devices that use it.
         """
         return self.locate(problems)
 

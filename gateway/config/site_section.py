@@ -1,4 +1,4 @@
-"""What a site keeps of one section of a feature: its spec, and what the host must know about it."""
+"""The stored result of reading a feature's section: its spec, and the metadata that the host needs."""
 
 from __future__ import annotations
 

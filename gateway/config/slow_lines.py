@@ -1,4 +1,4 @@
-"""What users write about lines that carry little, or cost much."""
+"""Configuration models for slow or metered network links."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _HOURS: Final = re.compile(r"([01]?\d|2[0-3]):([0-5]\d) ?- ?([01]?\d|2[0-4]):([0
 
 
 class SlowReport(Model):
-    """What is sent of the tags of a rule while the line is slow."""
+    """How a rule's tags are reported while the network link is slow."""
 
     min_ns: Annotated[int, Duration("1s", "1d")] | None = Field(
         None,
@@ -39,7 +39,9 @@ class SlowReport(Model):
 
 
 class _OrWait(msgspec.Struct, frozen=True):
-    """`Annotated[SlowReport | Literal["wait"], _OrWait()]`: one message about both forms."""
+    """Annotation that gives a single error message for both forms: `Annotated[SlowReport | Literal["wait"],
+    _OrWait()]`.
+    """
 
     def __get_pydantic_core_schema__(self, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
         report = handler.generate_schema(SlowReport)
@@ -63,13 +65,13 @@ OnSlowLine = Annotated[SlowReport | Literal["wait"], _OrWait()]
 
 
 class DayHours(msgspec.Struct, frozen=True):
-    """Minutes since midnight; the end may be on the next day."""
+    """A daily time window in minutes since midnight. It may end on the next day."""
 
     begin: int
     end: int
 
     def has(self, minute: int) -> bool:
-        """Whether a minute of a day is in them."""
+        """Return whether a minute of the day is within the window."""
         if self.begin < self.end:
             return self.begin <= minute < self.end
         return minute >= self.begin or minute < self.end
@@ -79,10 +81,10 @@ class DayHours(msgspec.Struct, frozen=True):
         def parse(value: object) -> DayHours:
             if isinstance(value, DayHours):
                 return value
-            found = _HOURS.fullmatch(value) if isinstance(value, str) else None
-            if found is None or int(found[3]) * 60 + int(found[4]) > 24 * 60:
+            match = _HOURS.fullmatch(value) if isinstance(value, str) else None
+            if match is None or int(match[3]) * 60 + int(match[4]) > 24 * 60:
                 raise fault(shown(value), "hours of a day, such as 22:00-06:00")
-            hours = cls(int(found[1]) * 60 + int(found[2]), int(found[3]) * 60 + int(found[4]))
+            hours = cls(int(match[1]) * 60 + int(match[2]), int(match[3]) * 60 + int(match[4]))
             if hours.begin == hours.end:
                 raise fault(shown(value), "hours that end at another time than they begin")
             return hours
@@ -97,7 +99,7 @@ class DayHours(msgspec.Struct, frozen=True):
 
 
 class Budget(Model):
-    """How much data an uplink may take, as the provider counts it: IP packets in both directions."""
+    """The data volume that an uplink may use, as the provider counts it: IP packets in both directions."""
 
     month: Annotated[int, Size("100kB")] | None = Field(None, description="Most data in a month.")
     day: Annotated[int, Size("10kB")] | None = Field(None, description="Most data in a day.")
@@ -116,7 +118,7 @@ class Budget(Model):
 
     @property
     def size_bytes(self) -> int:
-        """Of one month or day."""
+        """The budget for one period (month or day), in bytes."""
         return self.month or self.day or 0
 
     def problems(self) -> Iterable[Problem]:
@@ -131,7 +133,7 @@ Traffic = dict[Name, Annotated[float, Percent()]]
 
 
 def traffic_problems(traffic: Traffic, budget: Budget | None) -> Iterable[Problem]:
-    """Faults of the classes of an uplink."""
+    """Validate an uplink's traffic classes and the budget hours that refer to them."""
     for name, share in traffic.items():
         if not share:
             yield Problem(("traffic", name), "a share of 0%", "a share above 0%: with none nothing is sent")

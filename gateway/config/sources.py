@@ -1,4 +1,4 @@
-"""What a configuration was read from: as long as all of it says the same, the configuration is the same."""
+"""Tracks the files from which a configuration was read, to detect whether it has changed."""
 
 from __future__ import annotations
 
@@ -20,19 +20,20 @@ NONE_INSTEAD: Final[MappingOf[Path, bytes | None]] = MappingProxyType({})
 
 
 class Sources:
-    """Notes files by what is in them, and patterns by the files that match them, while they are read."""
+    """Reads configuration files, recording each file's digest and each glob pattern's matches."""
 
     def __init__(
         self, before: Sources | None = None, instead: MappingOf[Path, bytes | None] = NONE_INSTEAD
     ) -> None:
-        """`before`: of the running configuration, whose files need not be parsed again.
+        """`before` holds the sources of the running configuration, whose unchanged files need not be parsed
+        again.
 
-        `instead`: files as they would be, by absolute path; None for one that would be gone.
+        `instead` overrides file contents by absolute path. None treats a file as deleted.
         """
         self._instead: Final = {_normal(path): (path, data) for path, data in instead.items()}
         self._known: MappingOf[Path, DeviceFile] = {} if before is None else before.device_files
         self.device_files: dict[Path, DeviceFile] = {}
-        self._files: dict[Path, bytes | None] = {}  # → digest; None for one that could not be read
+        self._files: dict[Path, bytes | None] = {}  # path → digest, or None if the file could not be read
         self._patterns: dict[tuple[Path, str], list[Path] | None] = {}
 
     @property
@@ -41,7 +42,9 @@ class Sources:
         return self._files
 
     def read(self, path: Path, *, may_be_pipe: bool = False) -> bytes:
-        """As `read_regular`; with `may_be_pipe`, as `read_whole`."""
+        """Read a file with `read_regular`, or with `read_whole` if `may_be_pipe` is set, and record its
+        digest.
+        """
         self._files[path] = None
         instead = self._instead.get(_normal(path)) if self._instead else None
         read = read_whole if may_be_pipe else read_regular
@@ -52,37 +55,40 @@ class Sources:
         return data
 
     def unchanged(self, path: Path, data: bytes) -> Mapping | None:
-        """The tree of a file that was just read, where it says what it said before."""
-        known = self._known.get(path)
-        if known is None or known.digest != self._files[path]:
+        """Return the cached tree of a file that was just read if its content is unchanged, otherwise None."""
+        cached = self._known.get(path)
+        if cached is None or cached.digest != self._files[path]:
             return None
-        self.device_files[path] = known
-        return unparsed(known, path, data)
+        self.device_files[path] = cached
+        return unparsed(cached, path, data)
 
     def remember(self, path: Path, root: Mapping) -> None:
-        """What the file said, which was without a fault: for `unchanged`."""
+        """Cache the tree of a file that parsed without errors, for `unchanged`."""
         digest = self._files[path]
         if digest is not None and (file := device_file(root, digest)) is not None:
             self.device_files[path] = file
 
     def matches(self, directory: Path, pattern: str) -> list[Path]:
-        """The files that match, by name. Raises as `Path.glob`."""
+        """Return the files that match a pattern, sorted by name.
+
+        Raises the same exceptions as `Path.glob`.
+        """
         self._patterns[directory, pattern] = None
-        found = _files(directory, pattern)
+        paths = _files(directory, pattern)
         if self._instead:
-            wanted = _parts(directory / pattern)
-            found = [path for path in found if _normal(path) not in self._instead]
-            found += [
+            pattern_parts = _parts(directory / pattern)
+            paths = [path for path in paths if _normal(path) not in self._instead]
+            paths += [
                 path
                 for path, data in self._instead.values()
-                if data is not None and _is_match(_parts(path), wanted)
+                if data is not None and _is_match(_parts(path), pattern_parts)
             ]
-            found.sort()
-        self._patterns[directory, pattern] = found
-        return found
+            paths.sort()
+        self._patterns[directory, pattern] = paths
+        return paths
 
     def beside(self, before: Sources) -> Sources:
-        """The same, made of the objects of those before where they are equal."""
+        """Return a copy that reuses the equal objects of `before`, to save memory."""
         sources = Sources()
         sources._files = reused(self._files, before._files)
         sources._patterns = reused(self._patterns, before._patterns)
@@ -90,14 +96,17 @@ class Sources:
         return sources
 
     def say_the_same(self) -> bool:
-        """Whether reading everything again would give the same. False where something cannot be read."""
+        """Return whether all files and pattern matches are unchanged.
+
+        Return False if anything cannot be read.
+        """
         try:
             return all(
-                found is not None and _files(*looked_for) == found
-                for looked_for, found in self._patterns.items()
+                paths is not None and _files(*looked_for) == paths
+                for looked_for, paths in self._patterns.items()
             ) and all(
-                known is not None and hashlib.sha256(read_regular(path)).digest() == known
-                for path, known in self._files.items()
+                digest is not None and hashlib.sha256(read_regular(path)).digest() == digest
+                for path, digest in self._files.items()
             )
         except (OSError, ValueError, NotImplementedError):
             return False
@@ -108,8 +117,9 @@ def _files(directory: Path, pattern: str) -> list[Path]:
 
 
 def _normal(path: Path) -> str:
-    """One name for a file that may not be there yet."""
-    return os.path.normpath(os.path.abspath(path))  # noqa: PTH100 - pathlib has no such thing without links
+    """Return the normalised absolute path of a file that may not exist yet."""
+    # pathlib cannot normalise without resolving symbolic links
+    return os.path.normpath(os.path.abspath(path))  # noqa: PTH100
 
 
 def _parts(path: Path) -> tuple[str, ...]:
@@ -117,7 +127,9 @@ def _parts(path: Path) -> tuple[str, ...]:
 
 
 def _is_match(parts: tuple[str, ...], pattern: tuple[str, ...]) -> bool:
-    """As `Path.glob`, where `**` stands for any directories."""
+    """Return whether path parts match a pattern as in `Path.glob`, where `**` matches any number of
+    directories.
+    """
     if not pattern or not parts:
         return parts == pattern
     if pattern[0] == "**":

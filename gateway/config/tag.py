@@ -40,7 +40,7 @@ class OutOfRange(NamedTuple):
 
 
 _BEYOND: Final = ("uncertain", "good", "bad")
-_SAME_BEYOND: Final = {word: OutOfRange(word, word) for word in _BEYOND}
+_SAME_BEYOND: Final = {quality: OutOfRange(quality, quality) for quality in _BEYOND}
 
 
 def _out_of_range(value: object) -> OutOfRange:
@@ -74,7 +74,7 @@ OutOfRangeField = Annotated[
 
 
 class Write(Model):
-    """Makes a tag writable, and says how it is written."""
+    """Makes a tag writable and defines how it is written."""
 
     expr: Text | None = Field(
         None,
@@ -203,37 +203,42 @@ class Tag(Model):
     write: Write | None = Field(None, description="Makes the tag writable. Without it the tag is read-only.")
 
     def value_type(self) -> ValueType:
-        """Type of the value that the driver returns. Each driver's model implements it."""
+        """Return the type of the value that the driver provides. Each driver's model implements this."""
         raise NotImplementedError
 
     def place(self) -> str:
-        """Its place in the device, equal for two tags that show the same value; empty if unknown."""
+        """Return the tag's location in the device, equal for tags that read the same
+        value, or "" if unknown.
+        """
         return ""
 
     def address(self) -> str:
-        """Its address for the signal list: `hr:100`, `ai:4`, `4711`."""
+        """Return the tag's address for the signal list: `hr:100`, `ai:4`, `4711`."""
         return self.place()
 
     @classmethod
-    def array_fault(cls, first: object, last: object) -> tuple[str, str] | None:  # noqa: ARG003 - a driver's
-        """(found, expected) if the addresses from `first` to `last` are not valid as a series."""
+    # used by the drivers' subclasses
+    def array_fault(cls, first: object, last: object) -> tuple[str, str] | None:  # noqa: ARG003
+        """Return (found, expected) texts if the addresses from `first` to `last` are not a valid range."""
         return None
 
     @property
     def jump_flags(self) -> int:
-        """Native flags with which a device says that a counter was reset or rolled over."""
+        """The native flags with which a device indicates that a counter was reset or rolled over."""
         return 0
 
     def point_type(self) -> ValueType:
-        """Type of the value after `expr`, as it is published and shown."""
+        """Return the type of the value after `expr`, as it is published and exposed."""
         if self.result is not None:
             return ValueType(self.result)
-        own = self.value_type()
-        return ValueType.FLOAT if self.is_calculated and own is ValueType.INT else own
+        driver_type = self.value_type()
+        return ValueType.FLOAT if self.is_calculated and driver_type is ValueType.INT else driver_type
 
     @property
     def is_switch(self) -> bool:
-        """Whether its commands are switches, which never wait for another command."""
+        """Whether commands to this tag are switching commands, which are never queued
+        behind another command.
+        """
         return ValueType.BOOL in {self.value_type(), self.point_type()}
 
     @property
@@ -242,7 +247,7 @@ class Tag(Model):
         return self.expr is not None or self.convert is not None
 
     def lane(self) -> Priority:
-        """`priority` as `gateway.core` has it."""
+        """Return `priority` as the `Priority` enum of `gateway.core`."""
         return Priority.ALARM if self.priority == "alarm" else Priority.NORMAL
 
     def problems(self) -> Iterable[Problem]:
@@ -265,14 +270,17 @@ class Tag(Model):
         if self.labels and value_type not in {ValueType.INT, ValueType.BOOL}:
             yield Problem(("enum",), f"enum of a {value_type.value}", "whole numbers without scale, or bool")
         if self.alarm is not None:
-            found = self.alarm.problems_with(
+            alarm_problems = self.alarm.problems_with(
                 value_type, value_range=self.range, labels=self.labels.values(), flags=self.flags.values()
             )
-            yield from (Problem(("alarm", *one.path), one.found, one.expected) for one in found)
+            yield from (
+                Problem(("alarm", *problem.path), problem.found, problem.expected)
+                for problem in alarm_problems
+            )
         if self.write is not None:
             yield from (
-                Problem(("write", *fault.path), fault.found, fault.expected)
-                for fault in self.write.problems()
+                Problem(("write", *problem.path), problem.found, problem.expected)
+                for problem in self.write.problems()
             )
             for key in ("min", "max"):
                 if getattr(self.write, key) is not None and not is_number:
@@ -294,5 +302,5 @@ class Tag(Model):
 
 
 def has_alarm(model: Tag) -> bool:
-    """Whether its value may be an alarm."""
+    """Return whether a tag has an alarm configured."""
     return model.alarm is not None

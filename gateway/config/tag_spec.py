@@ -9,7 +9,8 @@ from gateway.core.errors import PathPart
 from gateway.core.point import Point
 
 
-class TagSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):  # there are many, none in a cycle
+# gc=False: instances are numerous and never part of a reference cycle
+class TagSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """One tag of one device. Devices of the same template share the model."""
 
     name: str

@@ -1,4 +1,4 @@
-"""Times as people write them: `now`, `-2h`, RFC 3339, or a date and time of this machine's zone."""
+"""Parses times entered by users: `now`, `-2h`, RFC 3339, or a date and time in the machine's zone."""
 
 from __future__ import annotations
 
@@ -11,44 +11,44 @@ from pydantic_core import PydanticCustomError
 from gateway.config.scalars import shown
 from gateway.config.values import duration_ns
 
-_LOST_PLUS: Final = re.compile(r"(.*\d) (\d\d:?\d\d)")  # in a URL a + that nobody escaped is a space
+_LOST_PLUS: Final = re.compile(r"(.*\d) (\d\d:?\d\d)")  # an unescaped + in a URL is decoded as a space
 _EPOCH: Final = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 
 
 def moment_ns(text: str, now_ns: int, zone: datetime.tzinfo | None = None) -> int:
     """Return ns since 1970, and 0 for earlier times. `zone` replaces the machine's. Raises `ValueError`."""
-    words = text.strip()
-    if words == "now":
+    time_text = text.strip()
+    if time_text == "now":
         return now_ns
-    if words.startswith("-"):
-        return max(now_ns - length_ns(words[1:]), 0)
+    if time_text.startswith("-"):
+        return max(now_ns - length_ns(time_text[1:]), 0)
     try:
-        found = _parsed(words, zone)
+        moment = _parsed(time_text, zone)
     except (ValueError, OverflowError, OSError):
         raise ValueError(
             f"found {shown(text)}, expected a time such as now, -2h, 2026-05-01, 2026-05-01T12:00 (of this "
             "machine's zone) or 2026-05-01T12:00:00Z"
         ) from None
-    since = found - _EPOCH
+    since = moment - _EPOCH
     return max((since.days * 86_400 + since.seconds) * 1_000_000_000 + since.microseconds * 1000, 0)
 
 
 def length_ns(text: str) -> int:
-    """A duration such as `90s`. Raises `ValueError`."""
+    """Parse a duration such as `90s` into nanoseconds. Raises `ValueError`."""
     try:
         return duration_ns(text.strip())
     except PydanticCustomError as error:
         raise ValueError(error.message()) from None
 
 
-def _parsed(words: str, zone: datetime.tzinfo | None) -> datetime.datetime:
+def _parsed(time_text: str, zone: datetime.tzinfo | None) -> datetime.datetime:
     try:
-        found = datetime.datetime.fromisoformat(words)
+        moment = datetime.datetime.fromisoformat(time_text)
     except ValueError:
-        lost = _LOST_PLUS.fullmatch(words)
+        lost = _LOST_PLUS.fullmatch(time_text)
         if lost is None:
             raise
-        found = datetime.datetime.fromisoformat(f"{lost[1]}+{lost[2]}")
-    if found.tzinfo is None:
-        found = found.replace(tzinfo=zone)
-    return found.astimezone(datetime.UTC)  # one without a zone is of this machine's
+        moment = datetime.datetime.fromisoformat(f"{lost[1]}+{lost[2]}")
+    if moment.tzinfo is None:
+        moment = moment.replace(tzinfo=zone)
+    return moment.astimezone(datetime.UTC)  # a naive time is interpreted in the machine's zone

@@ -1,4 +1,4 @@
-"""The keys of a connection that may have TLS, for sources and destinations of documents."""
+"""Optional TLS settings for the connections of document sources and destinations."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from gateway.core.errors import Problem
 
 
 class TlsKeys(Model):
-    """`needed`: keys that TLS cannot do without."""
+    """Transport and certificate settings of a connection.
+
+    `needed` lists the keys that are required with TLS.
+    """
 
     transport: Literal["tcp", "tls"] = Field(
         "tcp", description="tcp, or tls: both ends show certificates, and everything is encrypted."
@@ -32,7 +35,7 @@ class TlsKeys(Model):
     needed: ClassVar[tuple[str, ...]] = ()
 
     def files(self) -> tuple[str, ...]:
-        """As `SourceModel.files`."""
+        """Return the certificate and key files in use, like `SourceModel.files`."""
         return certificate_files(self)
 
     def problems(self) -> Iterable[Problem]:

@@ -1,7 +1,7 @@
-"""TOML text → tree. `tomllib` reads it; places are those of tables, keys, and tables inside of lists.
+"""Parses TOML with `tomllib` into a tree with the positions of tables, keys and tables inside lists.
 
-What is not found by its shape in the text (a key with dots, a table within another one) has the place of
-what is around it.
+Positions are found by pattern matching. Items that it misses, such as dotted keys and nested tables, get the
+position of the enclosing item.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ Path = tuple[str | int, ...]
 
 
 def read_toml(data: bytes, file: str) -> Mapping:
-    """The tree of one file. Raises `ConfigError` with file:line:column for what is no TOML."""
+    """Parse a file into a tree. Raise `ConfigError` with file:line:column if it is not valid TOML."""
     if len(data) > FILE_BYTES_MAX:
         raise ConfigError(f"{file}:1:1: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
     try:
@@ -36,28 +36,30 @@ def read_toml(data: bytes, file: str) -> Mapping:
         raise ConfigError(f"{file}:1:1: found too many levels, expected a flatter file") from None
     except tomllib.TOMLDecodeError as error:
         match = _LINE.search(str(error))
-        where = f"{match[1]}:{match[2]}" if match else "1:1"
-        what = _LINE.sub("", str(error)).replace("(at )", "").strip()
-        raise ConfigError(f"{file}:{where}: found broken TOML ({what}), expected TOML 1.0") from None
-    places = dict(_places(text, file))
-    root = _tree(value, (), places, FilePosition(file, 1, 1))
+        line_column = f"{match[1]}:{match[2]}" if match else "1:1"
+        reason = _LINE.sub("", str(error)).replace("(at )", "").strip()
+        raise ConfigError(f"{file}:{line_column}: found broken TOML ({reason}), expected TOML 1.0") from None
+    positions = dict(_places(text, file))
+    root = _tree(value, (), positions, FilePosition(file, 1, 1))
     assert isinstance(root, Mapping)
     return root
 
 
-def _tree(value: Any, path: Path, places: dict[Path, FilePosition], around: FilePosition) -> Node:
-    place = places.get(path, around)
+def _tree(value: Any, path: Path, positions: dict[Path, FilePosition], around: FilePosition) -> Node:
+    position = positions.get(path, around)
     if len(path) > DEPTH_MAX:
-        raise ConfigError(f"{place}: found more than {DEPTH_MAX} levels, expected a flatter file")
+        raise ConfigError(f"{position}: found more than {DEPTH_MAX} levels, expected a flatter file")
     if isinstance(value, dict):
-        node = Mapping(place)
+        node = Mapping(position)
         for key, child in value.items():
-            where = places.get((*path, key)) or places.get((*path, key, 0), place)
-            node.put(key, where, _tree(child, (*path, key), places, where))
+            key_position = positions.get((*path, key)) or positions.get((*path, key, 0), position)
+            node.put(key, key_position, _tree(child, (*path, key), positions, key_position))
         return node
     if isinstance(value, list):
-        return Sequence(place, [_tree(one, (*path, n), places, place) for n, one in enumerate(value)])
-    return Scalar(value if isinstance(value, str | int | float | bool) else str(value), place)
+        return Sequence(
+            position, [_tree(item, (*path, n), positions, position) for n, item in enumerate(value)]
+        )
+    return Scalar(value if isinstance(value, str | int | float | bool) else str(value), position)
 
 
 def _places(text: str, file: str) -> Iterator[tuple[Path, FilePosition]]:
@@ -81,10 +83,10 @@ def _places(text: str, file: str) -> Iterator[tuple[Path, FilePosition]]:
 
 def _table(name: str, counts: dict[Path, int], *, is_list: bool) -> Path:
     path: Path = ()
-    words = [word.strip().strip("\"'") for word in name.split(".")]
-    for index, word in enumerate(words):
-        path = (*path, word)
-        if is_list and index == len(words) - 1:
+    keys = [key.strip().strip("\"'") for key in name.split(".")]
+    for index, key in enumerate(keys):
+        path = (*path, key)
+        if is_list and index == len(keys) - 1:
             counts[path] = counts.get(path, -1) + 1
         if path in counts:
             path = (*path, counts[path])
@@ -94,22 +96,22 @@ def _table(name: str, counts: dict[Path, int], *, is_list: bool) -> Path:
 def _items(
     lines: list[str], number: int, column: int, path: Path, file: str
 ) -> Generator[tuple[Path, FilePosition], None, int]:
-    """Places of the tables in a list, and where the value ends: the number of the line behind it."""
-    depth = found = 0
+    """Yield the positions of the tables in a list. Return the index of the first line after the value."""
+    depth = table_count = 0
     quote = ""
     while True:
         for match in _PIECE.finditer(lines[number], column):
-            piece = match[0]
-            if piece in ('"""', "'''"):
-                quote = "" if quote == piece else quote or piece
+            token = match[0]
+            if token in ('"""', "'''"):
+                quote = "" if quote == token else quote or token
             elif quote:
                 continue
-            elif piece in "[{":
-                if piece == "{" and depth == 1:
-                    yield (*path, found), FilePosition(file, number + 1, match.start() + 1)
-                    found += 1
+            elif token in "[{":
+                if token == "{" and depth == 1:
+                    yield (*path, table_count), FilePosition(file, number + 1, match.start() + 1)
+                    table_count += 1
                 depth += 1
-            elif piece in "]}":
+            elif token in "]}":
                 depth -= 1
         number, column = number + 1, 0
         if (depth <= 0 and not quote) or number >= len(lines):

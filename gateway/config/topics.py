@@ -1,4 +1,4 @@
-"""The topics of all sections: each is valid, and has one meaning at its broker."""
+"""Validates the topics of all sections, and checks that no topic has conflicting uses on the same broker."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from gateway.config.site import UplinkSpec
 from gateway.config.tree import FilePosition, Node
 
 CLOUD_TOPICS: Final = ("$aws/", "$iothub/")
-"""What devices may publish to though it begins with $: of AWS IoT Core and Azure IoT Hub."""
+"""Topic prefixes of AWS IoT Core and Azure IoT Hub, to which publishing is allowed although they start with
+$.
+"""
 _PIECE: Final = re.compile(r"\{([^{}]*)\}|([{}])")
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)\}")
 _NOT_IN_TOPICS: Final = re.compile(r"[+#/\0]")
@@ -55,8 +57,8 @@ class Topics:
     def uplink(self, name: str, node: Node) -> UplinkSpec | None:
         """Return the uplink that the key `uplink` of a node names, if it is usable. Report an unknown one."""
         if name not in self.uplink_names:
-            place = locate(node, ("uplink",), node.place)
-            self._faults.add((place, f"no uplink '{clip(name)}'", choice(name, self.uplink_names)))
+            position = locate(node, ("uplink",), node.place)
+            self._faults.add((position, f"no uplink '{clip(name)}'", choice(name, self.uplink_names)))
         return self.uplinks.get(name)
 
     def of_gateway(self, text: str) -> str:
@@ -65,27 +67,27 @@ class Topics:
 
     def reserve(self, name: str, text: str, node: Node, *, purpose: str, owner: str) -> str:
         """Check and claim the keys `uplink` and `topic` of a node. Return the topic as sent, or ""."""
-        place, uplink = locate(node, ("topic",), node.place), self.uplink(name, node)
+        position, uplink = locate(node, ("topic",), node.place), self.uplink(name, node)
         if uplink is not None and not uplink.model.takes_documents:
             found = f"an uplink of kind {uplink.kind}, which takes no {purpose}"
             self._faults.add(
                 (locate(node, ("uplink",), node.place), found, "one that has topics, such as mqtt")
             )
-        if not self.check(text, place, known=("site", "gateway")) or uplink is None:
+        if not self.check(text, position, known=("site", "gateway")) or uplink is None:
             return ""
         topic = self.of_gateway(text)
-        self.claim(uplink, topic, Use(place, purpose, owner))
+        self.claim(uplink, topic, Use(position, purpose, owner))
         return topic
 
     def claim_status(self, uplink: UplinkSpec) -> None:
         """Check and claim an uplink's own topics."""
         for key, text in uplink.model.topics():
-            place = self._faults.place_of((*uplink.path, key))
-            if self.check_fixed(text, place):
+            position = self._faults.place_of((*uplink.path, key))
+            if self.check_fixed(text, position):
                 topic = _PIECE.sub(lambda piece: self.names.get(piece[1], ""), text)
-                self.claim(uplink, topic, Use(place, "status", uplink.name))
+                self.claim(uplink, topic, Use(position, "status", uplink.name))
 
-    def count_subscription(self, uplink: UplinkSpec, text: str, place: FilePosition) -> None:
+    def count_subscription(self, uplink: UplinkSpec, text: str, position: FilePosition) -> None:
         """Count a topic as written, and report the first that exceeds the broker's subscriptions."""
         topics = self._subscribed.setdefault(uplink.name, set())
         if text in topics:
@@ -94,41 +96,41 @@ class Topics:
         if uplink.model.subscriptions_max == len(topics) - 1:
             report = self._faults.add if uplink.model.are_limits_sure else self._faults.warn
             expected = f"at most {uplink.model.subscriptions_max} for the broker of '{uplink.name}'"
-            report((place, f"{len(topics)} rules that subscribe", expected))
+            report((position, f"{len(topics)} rules that subscribe", expected))
 
-    def check(self, text: str, place: FilePosition, known: Collection[str] = ()) -> bool:
+    def check(self, text: str, position: FilePosition, known: Collection[str] = ()) -> bool:
         """Return whether a topic is valid. `known`: its placeholders. Default: those of publish rules."""
         known = known or self._placeholders
         is_sound = True
-        for piece in _PIECE.finditer(text):
-            name = piece[1]
-            if piece[2]:
-                self._faults.add((place, f"'{piece[2]}' alone in {shown(text)}", "{name}"))
+        for match in _PIECE.finditer(text):
+            name = match[1]
+            if match[2]:
+                self._faults.add((position, f"'{match[2]}' alone in {shown(text)}", "{name}"))
             elif name in {"site", "gateway"} and name not in self.names:
                 self._faults.add(
-                    (place, f"{{{name}}} in {shown(text)}", f"gateway: {{{name}: …}} in the main file")
+                    (position, f"{{{name}}} in {shown(text)}", f"gateway: {{{name}: …}} in the main file")
                 )
             elif name not in known:
-                listed = one_of([f"{{{word}}}" for word in known])
+                listed = one_of([f"{{{placeholder}}}" for placeholder in known])
                 hint = did_you_mean(name, known)
-                self._faults.add((place, f"unknown placeholder {{{clip(name)}}}", f"{listed}{hint}"))
+                self._faults.add((position, f"unknown placeholder {{{clip(name)}}}", f"{listed}{hint}"))
             else:
                 continue
             is_sound = False
-        if fault := _fault_of_topic(_PIECE.sub("x", text)):
-            self._faults.add((place, f"{fault} in {shown(text)}", "a topic to publish to"))
+        if error := _fault_of_topic(_PIECE.sub("x", text)):
+            self._faults.add((position, f"{error} in {shown(text)}", "a topic to publish to"))
             is_sound = False
         return is_sound
 
-    def check_fixed(self, text: str, place: FilePosition) -> bool:
+    def check_fixed(self, text: str, position: FilePosition) -> bool:
         """Return whether a topic is valid and has no placeholder but {gateway} and {site}."""
-        for piece in _PIECE.finditer(text):
-            if piece[1] not in self.names:
+        for match in _PIECE.finditer(text):
+            if match[1] not in self.names:
                 listed = one_of([f"{{{name}}}" for name in self.names])
-                self._faults.add((place, f"'{clip(piece[0])}' in {shown(text)}", f"only {listed}"))
+                self._faults.add((position, f"'{clip(match[0])}' in {shown(text)}", f"only {listed}"))
                 return False
-        if fault := _fault_of_topic(_PIECE.sub("x", text)):
-            self._faults.add((place, f"{fault} in {shown(text)}", "a topic to publish to"))
+        if error := _fault_of_topic(_PIECE.sub("x", text)):
+            self._faults.add((position, f"{error} in {shown(text)}", "a topic to publish to"))
             return False
         return True
 
@@ -137,8 +139,8 @@ class Topics:
         problem = None if use.place in self._limited else uplink.model.topic_problem(topic, use.purpose)
         if problem is not None:
             self._limited.add(use.place)
-            say = self._faults.add if uplink.model.are_limits_sure else self._faults.warn
-            say((use.place, *problem))
+            report = self._faults.add if uplink.model.are_limits_sure else self._faults.warn
+            report((use.place, *problem))
         if uplink.name not in self._brokers:
             self._brokers[uplink.name] = uplink.model.broker() or uplink.name
         first = self._topics.setdefault((self._brokers[uplink.name], topic), use)
@@ -162,17 +164,20 @@ class Topics:
 
 
 def topic_of(text: str, names: Mapping[str, str]) -> str:
-    """A topic with its placeholders filled in; a level whose placeholder is empty is left out."""
+    """Return a topic with its placeholders filled in.
+
+    A level that consists of an empty placeholder is omitted.
+    """
     levels = [
         _PLACEHOLDER.sub(lambda found: _NOT_IN_TOPICS.sub("_", names[found[1]]), level)
         for level in text.split("/")
-        if not ((found := _PLACEHOLDER.fullmatch(level)) and not names[found[1]])
+        if not ((match := _PLACEHOLDER.fullmatch(level)) and not names[match[1]])
     ]
     return "/".join(levels)
 
 
 def _fault_of_topic(text: str) -> str:
-    if "" in text.split("/")[1:-1] or text in {"", "/"}:  # a first and a last one are common
+    if "" in text.split("/")[1:-1] or text in {"", "/"}:  # a leading or trailing slash is common, and allowed
         return "an empty level"
     for character in "+#":
         if character in text:

@@ -1,4 +1,4 @@
-"""The tree that YAML text becomes: plain values, each with the place where it was written."""
+"""The tree of parsed YAML: plain values, each with its position in the file."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Atom: TypeAlias = str | int | float | bool | None
 
 
 class FilePosition(msgspec.Struct, frozen=True, order=True, gc=False):
-    """Where something was written; line and column count from 1, columns in characters."""
+    """A position in a file. Line and column start at 1, and columns count characters."""
 
     file: str
     line: int
@@ -25,14 +25,14 @@ class FilePosition(msgspec.Struct, frozen=True, order=True, gc=False):
 
 
 class Scalar(msgspec.Struct, gc=False):
-    """One value without structure."""
+    """A scalar node with its file position."""
 
     value: Atom
     place: FilePosition
 
 
 class Sequence:
-    """A list."""
+    """A list node with its file position."""
 
     __slots__ = ("items", "place")
 
@@ -42,7 +42,7 @@ class Sequence:
 
 
 class Mapping:
-    """Keys and values in the order of the text; `places` says where each key was written."""
+    """A mapping node, with its entries in file order. `places` holds the position of each key."""
 
     __slots__ = ("items", "place", "places")
 
@@ -51,22 +51,22 @@ class Mapping:
         self.places: dict[Key, FilePosition] = {}
         self.place = place
 
-    def put(self, key: Key, place: FilePosition, node: Node) -> None:
-        """Set one entry."""
+    def put(self, key: Key, position: FilePosition, node: Node) -> None:
+        """Set the value and the key position of an entry."""
         self.items[key] = node
-        self.places[key] = place
+        self.places[key] = position
 
 
 Node: TypeAlias = Scalar | Sequence | Mapping
 
 
 def is_null(node: Node) -> bool:
-    """Whether the node is the empty value."""
+    """Return whether the node is null."""
     return isinstance(node, Scalar) and node.value is None
 
 
 def plain(node: Node) -> Any:
-    """The value without its places: dict, list and scalars, to be validated by a model."""
+    """Convert a node to dicts, lists and scalars without positions, for validation by a model."""
     if isinstance(node, Scalar):
         return node.value
     if isinstance(node, Mapping):
@@ -75,7 +75,7 @@ def plain(node: Node) -> Any:
 
 
 def without(node: Mapping, *keys: Key) -> Mapping:
-    """A copy of the mapping without some of its keys."""
+    """Return a shallow copy of the mapping without the given keys."""
     rest = Mapping(node.place)
     for key, child in node.items.items():
         if key not in keys:
@@ -84,10 +84,10 @@ def without(node: Mapping, *keys: Key) -> Mapping:
 
 
 def merged(base: Mapping, over: Mapping) -> Mapping:
-    """`over` laid upon `base`, leaf by leaf; every leaf keeps the place where it was written.
+    """Merge `over` into a copy of `base`, leaf by leaf. Every leaf keeps its file position.
 
-    Mappings merge, everything else replaces. An empty value (`null`) removes what the base says.
-    A key known to the base keeps the base's place: that is where it is defined.
+    Mappings are merged and all other values are replaced. `null` removes the base's entry. A key that exists
+    in the base keeps the base's position, where it is defined.
     """
     result = Mapping(over.place)
     result.items.update(base.items)
@@ -106,7 +106,7 @@ def merged(base: Mapping, over: Mapping) -> Mapping:
 
 
 def walk(node: Node, path: Iterable[PathPart]) -> Iterator[Node]:
-    """The nodes along a path, as far as they exist; a path into a scalar ends there."""
+    """Yield the nodes along a path, stopping at the first missing part or scalar."""
     for part in path:
         child: Node | None = None
         if isinstance(node, Mapping):
@@ -120,21 +120,23 @@ def walk(node: Node, path: Iterable[PathPart]) -> Iterator[Node]:
 
 
 def place_of(root: Node, path: tuple[PathPart, ...]) -> FilePosition:
-    """Where to point for a path: at the value, or where it is missing, at the nearest key above it."""
-    node, place = root, root.place
+    """Return the file position for a path: that of its value or, if it is missing, of the nearest key above
+    it.
+    """
+    node, position = root, root.place
     for part in path:
         if isinstance(node, Mapping) and part in node.items:
-            place, node = node.places[part], node.items[part]
+            position, node = node.places[part], node.items[part]
         elif isinstance(node, Sequence) and isinstance(part, int) and 0 <= part < len(node.items):
             node = node.items[part]
-            place = node.place
+            position = node.place
         else:
-            return place
-    return node.place if isinstance(node, Scalar | Sequence) and path else place
+            return position
+    return node.place if isinstance(node, Scalar | Sequence) and path else position
 
 
 def key_place_of(root: Node, path: tuple[PathPart, ...]) -> FilePosition:
-    """Where the last key of a path was written."""
+    """Return the file position of the last key of a path."""
     *above, last = path
     node = [root, *walk(root, above)][-1]
     if isinstance(node, Mapping) and last in node.places:

@@ -1,6 +1,7 @@
-"""Types of single values: durations, sizes, addresses, files. Each knows its parser and its JSON Schema.
+"""Field types for durations, sizes, addresses and files, each with its parser and JSON Schema.
 
-Used as `Annotated[int, Duration()]`. What they raise carries `found` and `expected` for the message.
+Use them as in `Annotated[int, Duration()]`. Their validation errors carry `found` and `expected` for the
+message.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ NANOSECONDS: Final = {
     "d": 86_400_000_000_000,
 }
 DURATION_SCHEMA: Final = {"type": "string", "pattern": rf"^[0-9]+(\.[0-9]+)? ?({'|'.join(NANOSECONDS)})$"}
-"""As an editor checks it; the bounds of each field are checked by us."""
+"""JSON Schema of a duration, for editors. The bounds of each field are checked by the gateway."""
 BYTES: Final = {
     "B": 1,
     "kB": 1_000,
@@ -43,26 +44,29 @@ _HOST: Final = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,252}[A-Za-z0-9_.])?"
 
 
 def fault(found: str, expected: str) -> PydanticCustomError:
-    """What a validator raises: the message gets its place later."""
+    """Create the "found …, expected …" error that validators raise. The file position is added later."""
     return PydanticCustomError(
         "fault", "found {found}, expected {expected}", {"found": found, "expected": expected}
     )
 
 
-def _scaled(whole: str, fraction: str | None, factor: int) -> int:
+def _scaled(integer_part: str, fraction: str | None, factor: int) -> int:
     fraction = fraction or ""
-    return int(whole + fraction) * factor // int(10 ** len(fraction))
+    return int(integer_part + fraction) * factor // int(10 ** len(fraction))
 
 
 def duration_ns(text: object) -> int:
-    """`200ms`, `1.5s`, `5m`, `1h`, `7d` → nanoseconds; raises a fault."""
+    """Parse a duration such as `200ms`, `1.5s`, `5m`, `1h` or `7d` into nanoseconds.
+
+    Raises a validation error.
+    """
     if isinstance(text, str) and (match := _DURATION.fullmatch(text)):
         return _scaled(match[1], match[2], NANOSECONDS[match[3]])
     raise fault(shown(text), "a duration with its unit, such as 200ms, 1s, 5m, 1h or 7d")
 
 
 def duration_text(duration_ns: int) -> str:
-    """Nanoseconds as a user writes them, in the largest unit that gives a whole number."""
+    """Format nanoseconds as a duration, in the largest unit that gives an integer."""
     for unit in reversed(NANOSECONDS):
         if duration_ns and duration_ns % NANOSECONDS[unit] == 0:
             return f"{duration_ns // NANOSECONDS[unit]}{unit}"
@@ -70,7 +74,7 @@ def duration_text(duration_ns: int) -> str:
 
 
 def size_bytes(text: object) -> int:
-    """`500MB`, `2GB` (powers of ten) → bytes; raises a fault."""
+    """Parse a size such as `500MB` or `2GB` (powers of ten) into bytes. Raises a validation error."""
     if isinstance(text, str) and (match := _SIZE.fullmatch(text)):
         return _scaled(match[1], match[2], BYTES[match[3]])
     raise fault(shown(text), "a size with its unit, such as 500kB, 200MB or 2GB")
@@ -109,10 +113,10 @@ class Size(msgspec.Struct, frozen=True):
         low, high = size_bytes(self.low), size_bytes(self.high)
 
         def parse(value: object) -> int:
-            found = size_bytes(value)
-            if not low <= found <= high:
+            size = size_bytes(value)
+            if not low <= size <= high:
                 raise fault(shown(value), f"a size from {self.low} to {self.high}")
-            return found
+            return size
 
         return core_schema.no_info_plain_validator_function(parse)
 
@@ -140,7 +144,7 @@ class Percent(msgspec.Struct, frozen=True):
 
 
 class Deadband(msgspec.Struct, frozen=True):
-    """A change that is not worth a message: in the tag's unit, or in percent of its range."""
+    """The size of a change that is too small to report, in the tag's unit or as a percentage of its range."""
 
     absolute: float = 0.0
     percent: float = 0.0
@@ -179,9 +183,12 @@ class HostPort(msgspec.Struct, frozen=True):
 
 
 def host_port(value: object, default_port: int | None) -> HostPort:
-    """`10.0.0.5:502`, `plc.example`, `[fe80::1]:502` → host in lower case and port; raises a fault."""
-    port_words = " and a port" if default_port is None else f" and, unless it is {default_port}, a port"
-    expected = f"a host{port_words}, such as 10.0.0.5:502 or [2001:db8::5]:502"
+    """Parse `10.0.0.5:502`, `plc.example` or `[fe80::1]:502` into a lower-case host and a port.
+
+    Raises a validation error.
+    """
+    port_hint = " and a port" if default_port is None else f" and, unless it is {default_port}, a port"
+    expected = f"a host{port_hint}, such as 10.0.0.5:502 or [2001:db8::5]:502"
     if not isinstance(value, str):
         raise fault(shown(value), expected)
     text, port = value, default_port
@@ -215,7 +222,10 @@ def _is_host(text: str, *, bracketed: bool) -> bool:
 
 
 class Host(msgspec.Struct, frozen=True):
-    """`Annotated[HostPort, Host(default_port=502)]`. Port 0 (any free port) only where it listens."""
+    """Annotation for a host and port: `Annotated[HostPort, Host(default_port=502)]`.
+
+    Port 0 (any free port) is only for listeners.
+    """
 
     default_port: int | None = None
     port_low: int = 1
@@ -236,8 +246,10 @@ class Host(msgspec.Struct, frozen=True):
 
 
 def url(value: object, ports: dict[str, int]) -> tuple[str, HostPort]:
-    """`scheme://host[:port]` → scheme and address; `ports` maps the schemes to their ports; raises "
-    "a fault."""
+    """Parse `scheme://host[:port]` into scheme and address. Raises a validation error.
+
+    `ports` maps the allowed schemes to their default ports.
+    """
     schemes = " or ".join(f"{scheme}://HOST:PORT" for scheme in ports)
     if not isinstance(value, str):
         raise fault(shown(value), schemes)
@@ -261,10 +273,11 @@ def url(value: object, ports: dict[str, int]) -> tuple[str, HostPort]:
 
 
 class FileRef(msgspec.Struct, frozen=True):
-    """Marks `Annotated[str, FileRef()]`: a path relative to the file it is written in; it must be readable.
+    """Annotation for the path of a readable file, relative to the file that names it: `Annotated[str,
+    FileRef()]`.
 
-    `credential:NAME` is a secret that systemd hands over: `gateway.config.credentials`. A secret that
-    everybody on the machine can read gets a warning.
+    `credential:NAME` is a secret provided by systemd: see `gateway.config.credentials`. A world-readable
+    secret file causes a warning.
     """
 
     secret: bool = False
@@ -286,20 +299,22 @@ class FileRef(msgspec.Struct, frozen=True):
 
 
 NAME: Final = r"^[^\W_][\w.\-]*$"
-"""Names of links, devices, tags …: they become parts of topics, so no `/`, `+`, `#` and no spaces.
+"""Pattern for the names of links, devices, tags and so on.
 
-How long is not said here: `{0,127}` of all the world's letters takes pydantic some 10 MB and 50 ms.
+They appear in topics, so `/`, `+`, `#` and spaces are excluded.
+
+The length is checked separately, because `{0,127}` over all Unicode letters costs pydantic about 10 MB and 50
+ms.
 """
 # Limit (Configuration): A name, such as that of a link, device or tag.
-# Beyond: The configuration is refused.
-# Value: {} characters
+# Beyond: The configuration is rejected.
 NAME_SIZE_MAX: Final = 128
 NAME_EXPECTED: Final = "a name of at most 128 characters: letters, digits, and after the first also . _ -"
 _NAME: Final = re.compile(NAME[1:-1])
 
 
 def is_name(value: object) -> bool:
-    """Whether a key of the YAML can be a name."""
+    """Return whether a YAML key is a valid name."""
     return isinstance(value, str) and len(value) <= NAME_SIZE_MAX and _NAME.fullmatch(value) is not None
 
 

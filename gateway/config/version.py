@@ -1,4 +1,4 @@
-"""The version of a configuration: a digest of what the user wrote, the same after reformatting."""
+"""Computes the version of a configuration: a digest of its content that is unaffected by formatting."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from gateway.config.tree import Key, Mapping, Node, plain
 
 
 def version_of(root: Mapping, device_entry: Callable[[Key], bytes | None]) -> str:
-    """16 hex digits, the same after reordering of keys, too. `device_entry`: `entry` where it is known."""
+    """Return the version as 16 hex digits, independent of key order.
+
+    `device_entry` returns a device's cached `entry`, if any.
+    """
     digest = hashlib.sha256()
     for key, node in sorted(root.items.items(), key=lambda item: str(item[0])):
         digest.update(_canonical(key))
@@ -20,13 +23,13 @@ def version_of(root: Mapping, device_entry: Callable[[Key], bytes | None]) -> st
             digest.update(_canonical(plain(node)))
             continue
         for name in sorted(node.items, key=lambda name: (str(name), type(name).__name__)):
-            known = device_entry(name) if key == "devices" else None
-            digest.update(known or entry(name, node.items[name]))
+            cached = device_entry(name) if key == "devices" else None
+            digest.update(cached or entry(name, node.items[name]))
     return digest.hexdigest()[:16]
 
 
 def entry(name: Key, node: Node) -> bytes:
-    """What one entry of a section gives to the version."""
+    """Return the canonical bytes that one entry of a section contributes to the version."""
     return _canonical({name: plain(node)})
 
 
@@ -40,5 +43,5 @@ def _text_keys(value: Any) -> Any:
     if isinstance(value, list):
         return [_text_keys(child) for child in value]
     if isinstance(value, int | float) and not isinstance(value, bool):
-        return {"number": repr(value)}  # JSON has neither infinity nor whole numbers of any size
+        return {"number": repr(value)}  # JSON cannot represent infinity or arbitrarily large integers
     return value

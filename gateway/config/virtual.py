@@ -1,4 +1,4 @@
-"""What users write of tags that no device has: calculated from other tags, of any device."""
+"""Configuration models for virtual tags, which are calculated from the tags of any devices."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 
-# An expression that is nothing but such a function
+# Matches an expression that is a single call of a function with a boolean result
 _TRUE_OR_FALSE: Final = re.compile(r"\s*(?:all|any|vote)\([^()]*(?:\([^()]*\)[^()]*)*\)\s*")
 
 
@@ -74,7 +74,7 @@ class VirtualTag(Tag):
     )
 
     def value_type(self) -> ValueType:
-        """What `result` says; without it what the function says, or a number."""
+        """Return the type given by `result`, or else bool for a boolean function and float otherwise."""
         if self.result is not None:
             return ValueType(self.result)
         is_stuck = self.is_window and self.expr.lstrip().startswith("stuck")
@@ -82,13 +82,14 @@ class VirtualTag(Tag):
 
     @property
     def is_window(self) -> bool:
-        """Whether it says something of a span of time."""
+        """Whether the tag aggregates over a time window."""
         return self.every is not None or self.over is not None or self.while_ is not None
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.is_window or self.so_far or self.late is not None or self.offset is not None:
-            from gateway.config.window_keys import window_problems  # for sites that have them
+            # imported only for sites with time windows
+            from gateway.config.window_keys import window_problems
 
             yield from window_problems(self)
         if self.write is not None:
@@ -97,22 +98,22 @@ class VirtualTag(Tag):
 
 
 def is_read(model: Tag) -> bool:
-    """Whether a driver reads it."""
+    """Return whether a tag is read by a driver."""
     return not isinstance(model, VirtualTag)
 
 
 def is_calculated(model: Tag) -> bool:
-    """Whether it is made of other tags."""
+    """Return whether a tag is calculated from other tags."""
     return isinstance(model, VirtualTag)
 
 
 def is_over_time(model: Tag) -> bool:
-    """Whether it says something of a span of time."""
+    """Return whether a tag aggregates over a time window."""
     return isinstance(model, VirtualTag) and model.is_window
 
 
 def is_of_each_moment(model: Tag) -> bool:
-    """Whether it is calculated from what other tags are now."""
+    """Return whether a tag is calculated from the current values of other tags, without a time window."""
     return isinstance(model, VirtualTag) and not model.is_window
 
 
@@ -126,11 +127,11 @@ class VirtualDevice(Device):
 
 
 _OF_ONE_TAG: Final = frozenset({"scan", "write"})
-"""Keys that defaults say of what is read: a calculated tag beside it does not take them over."""
+"""Keys in `defaults` that apply only to tags read by a driver. Virtual tags do not inherit them."""
 
 
 def keys_of(model: type[Tag]) -> frozenset[str]:
-    """What users may write of a tag."""
+    """Return the YAML keys that a tag model accepts."""
     return frozenset(field.alias or name for name, field in model.model_fields.items())
 
 
@@ -138,14 +139,15 @@ VIRTUAL_KEYS: Final = keys_of(VirtualTag)
 
 
 def as_virtual(node: Node, defaults: AbstractSet[int], *, driver_keys: frozenset[str]) -> Node | None:
-    """The tag as it is to be understood where it is a calculated one: with `expr`, and nothing of a driver.
+    """Return the node to validate as a virtual tag, or None unless it has `expr` and no driver keys of its
+    own.
 
-    `defaults`: ids of nodes that stand in `defaults`, of which it takes what it can.
+    `defaults` holds the ids of nodes inherited from `defaults`. Inherited keys that do not apply are removed.
     """
     if not isinstance(node, Mapping) or "expr" not in node.items:
         return None
     of_device = (driver_keys - VIRTUAL_KEYS) | _OF_ONE_TAG
-    own = {key for key, child in node.items.items() if id(child) not in defaults}
-    if own & (driver_keys - VIRTUAL_KEYS):
+    explicit_keys = {key for key, child in node.items.items() if id(child) not in defaults}
+    if explicit_keys & (driver_keys - VIRTUAL_KEYS):
         return None
-    return without(node, *[key for key in node.items if key in of_device and key not in own])
+    return without(node, *[key for key in node.items if key in of_device and key not in explicit_keys])

@@ -1,4 +1,4 @@
-"""Reads files that people name: as much as such a file may have, and never one that has no end."""
+"""Reads user-specified files with a size limit, so that a huge or endless file cannot exhaust memory."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from typing import Final
 
 CONFIG_BYTES_MAX: Final = 64_000_000  # a YAML file of a million short lines
 TABLE_BYTES_MAX: Final = 256_000_000
-SECRET_BYTES_MAX: Final = 4_000_000  # keys, passwords, certificates of all authorities of a system
-WRITER_WAIT_S: Final = 1.0  # for a process to open the other end of a named pipe
+SECRET_BYTES_MAX: Final = 4_000_000  # enough for keys, passwords and a system's complete CA bundle
+WRITER_WAIT_S: Final = 1.0  # time allowed for a process to open the other end of a named pipe
 
 _opener: Final[ContextVar[Callable[[str, int], int]]] = ContextVar("opener", default=os.open)
 
@@ -42,7 +42,10 @@ def read_regular(path: Path, bytes_max: int = CONFIG_BYTES_MAX) -> bytes:
 
 
 def read_whole(path: Path, bytes_max: int = CONFIG_BYTES_MAX) -> bytes:
-    """What is in a file. Raises `OSError`, also for more than `bytes_max`: its `strerror` says so."""
+    """Return a file's content.
+
+    Raise `OSError` on failure or if it exceeds `bytes_max`, with the reason in `strerror`.
+    """
     with open(path, "rb", opener=_open_at_once) as file:
         first = _start_reading(file.fileno(), path)
         data = first + file.read(bytes_max + 1) if _may_fit(path, bytes_max) else None
@@ -54,7 +57,9 @@ def read_whole(path: Path, bytes_max: int = CONFIG_BYTES_MAX) -> bytes:
 
 
 def digest_of_file(path: str) -> str:
-    """Of a certificate or a database, which may be large. Empty where it cannot be read."""
+    """Return the SHA-256 hex digest of a possibly large file, such as a certificate or database, or "" if it
+    is unreadable.
+    """
     try:
         with open(path, "rb", opener=_open_at_once) as opened:
             if not stat.S_ISREG(os.fstat(opened.fileno()).st_mode):  # a pipe may never end
@@ -84,5 +89,8 @@ def _start_reading(descriptor: int, path: Path) -> bytes:
 
 
 def _may_fit(path: Path, bytes_max: int) -> bool:
-    """By its size; a device or a pipe has none."""
+    """Return whether the file's reported size is within the limit.
+
+    Devices and pipes report no size and always pass.
+    """
     return path.stat().st_size <= bytes_max

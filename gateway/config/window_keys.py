@@ -1,4 +1,4 @@
-"""Parses and checks the keys of a tag over time: `{expr: mean(power), every: 15m}`."""
+"""Parses and validates the keys of a time window tag: `{expr: mean(power), every: 15m}`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _ARGUMENTS: Final = {
 }
 _OPTIONAL: Final = ("stuck",)
 PERCENT_MAX: Final = 100
-LATE_SPANS_MAX: Final = 1000  # that are kept for late values
+LATE_SPANS_MAX: Final = 1000  # maximum finished spans that are retained for late values
 
 
 class WindowKeys(Protocol):
@@ -49,10 +49,10 @@ class WindowKeys(Protocol):
 
 
 class Call(NamedTuple):
-    """A function over time."""
+    """A parsed call of a time window function."""
 
     function: str
-    inside: str  # what stands in it: calculated at each moment
+    inside: str  # the argument expression, evaluated at each instant
     argument: float = 0.0
 
 
@@ -69,17 +69,21 @@ def every_of(text: str, offset_ns: int | None = None) -> Every:
 
 
 def call_of(expr: str) -> Call | None:
-    """None where the expression is no call of a function over time, and nothing else."""
-    found = _CALL.fullmatch(expr)
-    if found is None or found[1] not in {*OVER_NUMBERS, *OVER_TRUTH}:
+    """Parse an expression that is exactly one call of a time window function.
+
+    Return None for anything else.
+    """
+    match = _CALL.fullmatch(expr)
+    if match is None or match[1] not in {*OVER_NUMBERS, *OVER_TRUTH}:
         return None
-    function, inside, depth, comma = found[1], found[2], 0, None
-    for place, character in enumerate(inside):
+    function, inside, depth, comma = match[1], match[2], 0, None
+    for index, character in enumerate(inside):
         depth += {"(": 1, ")": -1}.get(character, 0)
-        if depth < 0:  # of `mean(a) + mean(b)` the first bracket closes before the end
+        # not a single call: in `mean(a) + mean(b)`, the first parenthesis closes before the end
+        if depth < 0:
             return None
         if character == "," and not depth:
-            comma = place
+            comma = index
     if function not in _ARGUMENTS:
         return Call(function, inside.strip())
     if comma is None:
@@ -91,15 +95,15 @@ def call_of(expr: str) -> Call | None:
 
 
 def window_problems(tag: WindowKeys) -> Iterable[Problem]:
-    """What does not go together."""
+    """Validate a tag's time window keys and their combination."""
     if not tag.is_window:
         key = "so_far" if tag.so_far else "offset" if tag.late is None else "late"
         yield Problem((key,), f"{key} without every", "every: beside it")
         return
     spans = {"every": tag.every, "over": tag.over, "while": tag.while_}
-    given = [key for key, value in spans.items() if value is not None]
-    if len(given) > 1:
-        yield Problem((given[1],), " and ".join(given), "one of them")
+    span_keys = [key for key, value in spans.items() if value is not None]
+    if len(span_keys) > 1:
+        yield Problem((span_keys[1],), " and ".join(span_keys), "one of them")
     if tag.so_far and tag.late is not None:
         yield Problem(("late",), "late with so_far", "one of them: late is about finished spans")
     if tag.so_far and tag.over is not None:
@@ -110,11 +114,11 @@ def window_problems(tag: WindowKeys) -> Iterable[Problem]:
     if tag.every is not None:
         yield from _every_problems(tag, tag.every)
     elif tag.late is not None:
-        yield Problem(("late",), f"late with {given[0]}", "every, or no late")
+        yield Problem(("late",), f"late with {span_keys[0]}", "every, or no late")
     elif tag.offset is not None:
-        yield Problem(("offset",), f"offset with {given[0]}", "every, or no offset")
-    found = call_of(tag.expr)
-    if found is None or (found.function == "percentile" and not 0 <= found.argument <= PERCENT_MAX):
+        yield Problem(("offset",), f"offset with {span_keys[0]}", "every, or no offset")
+    call = call_of(tag.expr)
+    if call is None or (call.function == "percentile" and not 0 <= call.argument <= PERCENT_MAX):
         yield Problem(("expr",), shown(tag.expr), _call_expected(tag.expr))
 
 

@@ -1,4 +1,4 @@
-"""Adds the inner tags that windows need: the value of their expression at each moment."""
+"""Adds the internal tags that time windows need for the instantaneous values of their expressions."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from gateway.core.time_spans import OVER_TRUTH
 
 
 def add_moments(devices: Mapping[str, DeviceSpec], calculated: Calculated) -> None:
-    """Calculate what stands in functions over time and in `while`, where that is more than a tag."""
+    """Add an internal tag for each window function argument and `while` condition that is more than a plain
+    tag reference.
+    """
     of_templates: dict[TemplateTags, list[str]] = {}
     for device, spec in devices.items():
         tags = tags_with(spec.tags, is_over_time)
@@ -29,7 +31,9 @@ def add_moments(devices: Mapping[str, DeviceSpec], calculated: Calculated) -> No
 
 
 class _CalculatedIn(NamedTuple):
-    """What of a tag over time is more than a tag, and is to be calculated at each moment."""
+    """The parts of a time window tag that are expressions rather than tag references, and so need an internal
+    tag.
+    """
 
     call: Call | None
     condition: str | None
@@ -46,22 +50,25 @@ def _calculated_in(tag: TagSpec, device: str, devices: Mapping[str, DeviceSpec])
     return _CalculatedIn(call, condition)
 
 
-def _add_moments(tag: TagSpec, found: _CalculatedIn, calculated: Calculated) -> None:
-    if found.call is not None:
-        result = "bool" if found.call.function in OVER_TRUTH else None
-        calculated.moment(tag.point, found.call.inside, result=result, path=tag.path)
-    if found.condition is not None:
-        name, path = condition_name(found.condition), (*tag.path, "while")
-        calculated.moment(tag.point, found.condition, result="bool", path=path, name=name)
+def _add_moments(tag: TagSpec, expressions: _CalculatedIn, calculated: Calculated) -> None:
+    if expressions.call is not None:
+        result = "bool" if expressions.call.function in OVER_TRUTH else None
+        calculated.moment(tag.point, expressions.call.inside, result=result, path=tag.path)
+    if expressions.condition is not None:
+        name, path = condition_name(expressions.condition), (*tag.path, "while")
+        calculated.moment(tag.point, expressions.condition, result="bool", path=path, name=name)
 
 
 def condition_name(text: str) -> str:
-    """Of the point for what stands behind `while`: one for all tags of a device that say the same."""
+    """Return the name of the internal point for a `while` condition.
+
+    Tags of a device with the same condition share it.
+    """
     return f"while {text.strip()}"
 
 
 def tag_in(expr: str, device: str, devices: Mapping[str, DeviceSpec]) -> str | None:
-    """The tag, as device/tag, that is all of an expression."""
+    """Return `device/tag` if the expression is just a reference to an existing tag, otherwise None."""
     owner, slash, tag = expr.strip().partition("/")
     name = (owner, tag) if slash else (device, owner)
     return "/".join(name) if name[0] in devices and name[1] in devices[name[0]].tags else None

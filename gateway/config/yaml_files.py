@@ -1,4 +1,6 @@
-"""The YAML files of a configuration as people and clouds edit them: which there are, and their names."""
+"""Lists the editable YAML files of a configuration and validates their names, for edits by users and cloud
+services.
+"""
 
 from __future__ import annotations
 
@@ -14,38 +16,45 @@ NAME_CHARACTERS_MAX: Final = 200
 DEPTH_MAX: Final = 8
 
 
-def yaml_files(home: Path, state: Path) -> Iterator[Path]:
-    """All below `home`, by name. Not in hidden folders, in that of secrets, or in the state.
+def yaml_files(config_dir: Path, state: Path) -> Iterator[Path]:
+    """Yield all YAML files below the configuration directory, in name order.
 
-    Folders that cannot be read, and those that are links, have none.
+    Skips hidden, unreadable and symlinked folders, the secrets folder and the state directory.
     """
-    own = state.absolute()
-    for directory, folders, files in os.walk(home):  # follows no links
-        place = Path(directory)
-        is_deep = len(place.relative_to(home).parts) >= DEPTH_MAX
-        folders[:] = [] if is_deep else sorted(one for one in folders if _is_open(place / one, home, own))
+    state_dir = state.absolute()
+    for directory, folders, files in os.walk(config_dir):  # does not follow symbolic links
+        current_dir = Path(directory)
+        is_deep = len(current_dir.relative_to(config_dir).parts) >= DEPTH_MAX
+        folders[:] = (
+            []
+            if is_deep
+            else sorted(folder for folder in folders if _is_open(current_dir / folder, config_dir, state_dir))
+        )
         for name in sorted(files):
-            path = place / name
+            path = current_dir / name
             if path.suffix in SUFFIXES and not name.startswith(".") and path.is_file():
                 yield path
 
 
-def _is_open(folder: Path, home: Path, state: Path) -> bool:
-    return not folder.name.startswith(".") and folder != home / FOLDER and folder.absolute() != state
+def _is_open(folder: Path, config_dir: Path, state: Path) -> bool:
+    return not folder.name.startswith(".") and folder != config_dir / FOLDER and folder.absolute() != state
 
 
 def fault_of_name(name: str) -> str:
-    """Why a file cannot be called so; empty where it can. `name`: below the configuration's directory."""
-    place = PurePosixPath(name)
-    if not name or place.is_absolute() or str(place) != name or ".." in place.parts:
+    """Return why a file name is invalid, or "" if it is valid.
+
+    `name` is relative to the configuration directory.
+    """
+    path = PurePosixPath(name)
+    if not name or path.is_absolute() or str(path) != name or ".." in path.parts:
         return "its name leads out of the configuration, expected one such as devices/press.yaml"
-    if place.suffix not in SUFFIXES:
+    if path.suffix not in SUFFIXES:
         return "its name does not end in .yaml"
-    if len(name) > NAME_CHARACTERS_MAX or len(place.parts) > DEPTH_MAX:
+    if len(name) > NAME_CHARACTERS_MAX or len(path.parts) > DEPTH_MAX:
         return f"its name is too long, expected at most {NAME_CHARACTERS_MAX} characters"
-    if any(part.startswith(".") for part in place.parts):
+    if any(part.startswith(".") for part in path.parts):
         return "its name begins with a point, and such files are hidden"
-    if place.parts[0] == FOLDER:
+    if path.parts[0] == FOLDER:
         return f"{FOLDER}/ is for secrets, which are set by themselves"
     if any(not character.isprintable() or character in '\\*?[]"' for character in name):
         return "its name has characters that files should not have, expected letters, digits and . _ -"

@@ -14,7 +14,7 @@ import yaml
 
 from gateway.config.reader import DEPTH_MAX
 
-_BREAK: Final = re.compile("\r\n|[\r\n\x85\u2028\u2029]")  # as the parser counts lines
+_BREAK: Final = re.compile("\r\n|[\r\n\x85\u2028\u2029]")  # the line breaks that the parser recognises
 _PROPERTIES: Final = re.compile(r"(?:[&!]\S*\s+)*")  # an anchor and a tag before a scalar
 
 
@@ -28,7 +28,7 @@ class Leaf(msgspec.Struct, frozen=True, gc=False):
 
 
 class Branch(msgspec.Struct, frozen=True):
-    """A list, or a mapping with its keys and values in turn. An alias is the node of its anchor."""
+    """A list, or a mapping with alternating keys and values. An alias resolves to its anchor's node."""
 
     is_mapping: bool
     items: list[Leaf | Branch]
@@ -45,7 +45,7 @@ class Parsed(msgspec.Struct, frozen=True):
 def parse(text: str) -> Parsed:
     """Parse as much of `text` as possible. Never raises for bad text."""
     skipped = int(text.startswith("\ufeff"))
-    lines = [skipped, *(found.end() for found in _BREAK.finditer(text)), len(text)]
+    lines = [skipped, *(match.end() for match in _BREAK.finditer(text)), len(text)]
     stack = [Branch(False, [])]
     leaves: list[Leaf] = []
     anchors: dict[str, Leaf | Branch] = {}
@@ -53,8 +53,8 @@ def parse(text: str) -> Parsed:
     def leaf(event: Any) -> Leaf:
         start = lines[event.start_mark.line] + event.start_mark.column
         end = lines[event.end_mark.line] + event.end_mark.column
-        if (event.anchor or event.tag) and (found := _PROPERTIES.match(text, start, end)):
-            start = found.end()
+        if (event.anchor or event.tag) and (match := _PROPERTIES.match(text, start, end)):
+            start = match.end()
         if event.style in {"|", ">"}:
             end = start + len(text[start:end].rstrip())
         return Leaf(event.value, start, end, not event.style)
@@ -88,18 +88,18 @@ def parse(text: str) -> Parsed:
 
 def comments_of(text: str, leaves: list[Leaf]) -> str:
     """Return `text` with only the text of its comments, at the same offsets. The rest is filler."""
-    pieces: list[str] = []
+    parts: list[str] = []
     position = 0
     for start, end in [*((leaf.start, leaf.end) for leaf in leaves), (len(text), len(text))]:
         gap = text[position:start]
         if "#" in gap:
             gap = re.sub(r"([^#\r\n]*#+)([^\r\n]*)|[^\r\n]+", _only_comment, gap)
-            pieces += gap, " " * (end - start)
-        else:  # a line of its own ends what is nested in a comment before it
-            pieces.append(f"\n{'.' * (end - position - 2)}\n"[: end - position])
+            parts += gap, " " * (end - start)
+        else:  # a filler line ends any nested block in the preceding comment
+            parts.append(f"\n{'.' * (end - position - 2)}\n"[: end - position])
         position = end
-    return "".join(pieces)
+    return "".join(parts)
 
 
-def _only_comment(found: re.Match[str]) -> str:
-    return " " * len(found[0]) if found[1] is None else " " * len(found[1]) + found[2]
+def _only_comment(match: re.Match[str]) -> str:
+    return " " * len(match[0]) if match[1] is None else " " * len(match[1]) + match[2]

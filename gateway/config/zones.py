@@ -11,7 +11,7 @@ OF_MACHINE: Final = Path("/etc/localtime")
 
 
 def zone_of(name: str | None) -> tzinfo:
-    """By its name, else that of this machine, which is UTC where it says none. Blocking."""
+    """Return the named time zone, or else the machine's zone, falling back to UTC. Blocks on file I/O."""
     if name is not None:
         return ZoneInfo(name)
     try:

@@ -1,4 +1,7 @@
-"""One service of a running gateway. Whatever it raises is logged and shown, and the others keep running."""
+"""Wraps one service of a running gateway.
+
+Its exceptions are logged and shown in the status, and other services keep running.
+"""
 
 from __future__ import annotations
 
@@ -29,26 +32,34 @@ _log = logging.getLogger("gateway.services")
 
 T = TypeVar("T")
 
-STOP_S: Final = 4.0  # for one service to end: it is left as it is then, and the others end in order
-INSTALLED_START_S: Final = 10.0  # for the service of an installed package to start, or to apply a reload
+# stop timeout of one service; after it, the service is abandoned and the others stop normally
+STOP_S: Final = 4.0
+INSTALLED_START_S: Final = 10.0  # timeout for a third-party service to start or to apply a reload
 CLEANUP_S: Final = 1.0  # after a timeout, before a call that ignores its cancellation is closed
 
 
 class ServiceKind(msgspec.Struct, frozen=True, kw_only=True):
-    """How one service attaches. Its `start` and `reload` receive what `section` returns."""
+    """Describes how a service is created and managed.
+
+    Its `start` and `reload` receive the result of `section`.
+    """
 
     name: str  # in log, status and `/healthz`
-    section: Callable[[Compiled], Any]  # its part of a configuration; None: a site without this service
+    # returns the service's part of a configuration, or None if the site does not use it
+    section: Callable[[Compiled], Any]
     make: Callable[[Ports], Service[Any]]  # imports what only this service needs
-    outlives_links: bool = False  # starts before devices are read, and stops when no more values come
+    outlives_links: bool = False  # starts before the links and stops after them
     is_vital: bool = False  # the gateway does not start without it
     comes_at_start: bool = False  # a reload neither adds nor removes it
-    reads_files: bool = False  # it is also reloaded when only a file has changed, such as a certificate
+    reads_files: bool = False  # also reloaded when only a referenced file has changed, such as a certificate
     leftovers: tuple[str, ...] = ()  # as `ServiceEntry.leftovers`
-    installed_feature: str = ""  # its name, if the service comes from another package
+    installed_feature: str = ""  # the feature's name, if the service comes from a third-party package
 
     def section_of(self, compiled: Compiled) -> Any:
-        """Return the section, or the exception: then the site has the service, which cannot use it."""
+        """Return the service's section, or the exception raised while getting it.
+
+        In that case the service counts as configured but fails.
+        """
         try:
             return self.section(compiled)
         except Exception as error:  # noqa: BLE001 - raised again by `start` or `reload`
@@ -63,10 +74,11 @@ class AttachedService(Part):
         self.kind: Final = kind
         self.service: Service[Any] | None = None  # None if it cannot be created
         self.is_running = False
-        self._fault = ""  # why it does not run, or not with the newest configuration
-        self._section: Any = None  # that it runs with; not kept if the service itself sees what is new
-        self._is_connected = False  # a `FlowService` to the hub
-        self._failures: dict[str, str] = {}  # the last error, by what was requested
+        self._fault = ""  # why the service is not running, or not with the latest configuration
+        # the section in use; not stored for a `FlowService`, which detects changes itself
+        self._section: Any = None
+        self._is_connected = False  # whether a `FlowService` is connected to the hub
+        self._failures: dict[str, str] = {}  # operation name → its last error
         try:
             self.service = kind.make(ports)
         except Exception as error:
@@ -79,7 +91,7 @@ class AttachedService(Part):
     # Life cycle
 
     def connect(self, section: Any) -> Sequence[Subscription]:
-        """Return what the hub has to report to the service from now on."""
+        """Return the hub subscriptions that the service needs for this section."""
         service = self.service
         if not isinstance(service, FlowService) or isinstance(section, Exception):
             return ()
@@ -118,7 +130,7 @@ class AttachedService(Part):
             self._runs_with(section)
 
     async def release(self, section: Any) -> int:
-        """Have a `FlowService` end what the new section changes, and return the number of those parts."""
+        """Let a `FlowService` stop the parts that the new section changes, and return their number."""
         if not isinstance(self.service, FlowService) or isinstance(section, Exception):
             return 0
         try:
@@ -140,9 +152,10 @@ class AttachedService(Part):
             return True
         try:
             is_complete = await self._call(self.service.reload(_unless_failed(section)))
-        except Exception as error:  # noqa: BLE001 - the service goes on as it was, and the others reload
-            why = self._report("does not take over its new configuration", error)
-            self._fault = f"goes on as before, its new configuration is not taken over: {why}"
+        # the service keeps its old configuration, and the others still reload
+        except Exception as error:  # noqa: BLE001
+            reason = self._report("does not take over its new configuration", error)
+            self._fault = f"goes on as before, its new configuration is not taken over: {reason}"
             return True
         if is_complete:
             self._runs_with(section)
@@ -153,7 +166,7 @@ class AttachedService(Part):
         assert self.service is not None
         try:
             await _contained(self.service.stop(), STOP_S)
-        except Exception as error:  # noqa: BLE001 - the others must still stop in order
+        except Exception as error:  # noqa: BLE001 - the other services must still stop cleanly
             self._report("does not end in order", error)
 
     def commanded(self, command: Command, result: CommandResult) -> None:
@@ -177,19 +190,21 @@ class AttachedService(Part):
         self.is_running, self._fault = True, ""
         self._section = None if isinstance(self.service, FlowService) else section
 
-    # Part
+    # Implementation of `Part`
 
     def health(self) -> ServiceHealth:
-        """Return the service's own findings, and what the gateway knows about it."""
+        """Return the service's own health, combined with the errors that the gateway has recorded for it."""
         service = self.service
         if service is None or not self.is_running:
             return ServiceHealth(reasons=(self._fault,)) if self._fault else HEALTHY
         health = self.ask("health", lambda: self._checked(service.health(), ServiceHealth), HEALTHY)
-        failures = [f"does not tell its {what}: {why}" for what, why in self._failures.items()]
-        faults = [*([self._fault] if self._fault else []), *failures]
+        failures = [
+            f"does not tell its {operation}: {reason}" for operation, reason in self._failures.items()
+        ]
+        errors = [*([self._fault] if self._fault else []), *failures]
         if health.names_itself:
-            faults = [f"{self.kind.name}: {fault}" for fault in faults]
-        return msgspec.structs.replace(health, warnings=(*faults, *health.warnings))
+            errors = [f"{self.kind.name}: {error}" for error in errors]
+        return msgspec.structs.replace(health, warnings=(*errors, *health.warnings))
 
     def components(self) -> Iterable[Component]:
         """Return the components of the service while it runs."""
@@ -206,58 +221,62 @@ class AttachedService(Part):
         service = self.service
         if service is None or not self.is_running:
             return None
-        if self.kind.installed_feature:  # what cannot be encoded would fail all of `/v1/status`
+        # a value that cannot be encoded would break the whole `/v1/status` response
+        if self.kind.installed_feature:
             return self.ask("status", lambda: msgspec.to_builtins(service.status(), str_keys=True), None)
         return self.ask("status", service.status, None)
 
     def summary(self) -> str:
-        """As `Part.summary`."""
+        """Return the service's status summary, or "" if it is unavailable."""
         service = self.service
         return (
             "" if service is None else self.ask("summary", lambda: self._checked(service.summary(), str), "")
         )
 
     def levels(self) -> Iterable[Level]:
-        """As `Part.levels`."""
+        """Return the service's queue depths and limits."""
         return () if self.service is None else self._all("levels", self.service.levels, Level)
 
     def metrics(self) -> Iterable[Family]:
-        """As `Part.metrics`."""
+        """Return the service's metric families."""
         return () if self.service is None else self._all("metrics", self.service.metrics, Family)
 
     def each_second(self) -> None:
-        """As `Part.each_second`, while it runs."""
+        """Run the service's once-per-second update if the service is running."""
         if self.service is not None and self.is_running:
             self.ask("rates", self.service.each_second, None)
 
     def frames_of(self, link: str) -> FrameLog | None:
-        """As `FrameSource.frames_of`."""
+        """Return the frame log of a link if the service is a `FrameSource`, otherwise None."""
         service: object = self.service
         return service.frames_of(link) if isinstance(service, FrameSource) else None
 
     # Failures
 
-    def ask(self, what: str, call: Callable[[], T], fallback: T) -> T:
+    def ask(self, operation: str, call: Callable[[], T], fallback: T) -> T:
         """Return `call()`, or `fallback` if it raises. The error is a warning until a call succeeds."""
         try:
             result = call()
         except Exception as error:
             if self._is_fatal(error):
                 raise
-            why = f"{type(error).__name__}: {error}"
-            if self._failures.get(what) != why:
-                self._failures[what] = why
+            reason = f"{type(error).__name__}: {error}"
+            if self._failures.get(operation) != reason:
+                self._failures[operation] = reason
                 _log.error("a service fails to tell of itself", extra=self._facts(), exc_info=error)
             return fallback
         if self._failures:
-            self._failures.pop(what, None)
+            self._failures.pop(operation, None)
         return result
 
-    def _all(self, what: str, call: Callable[[], Iterable[T]], expected: type[T]) -> tuple[T, ...]:
-        return self.ask(what, lambda: tuple([self._checked(item, expected) for item in call()]), ())
+    def _all(self, operation: str, call: Callable[[], Iterable[T]], expected: type[T]) -> tuple[T, ...]:
+        return self.ask(operation, lambda: tuple([self._checked(item, expected) for item in call()]), ())
 
     def _checked(self, value: T, expected: type[T]) -> T:
-        """Return the value. That of an installed package is validated, so that it cannot break a response."""
+        """Return the value.
+
+        Values from third-party packages are validated first, so that they cannot break a response.
+        """
         if not self.kind.installed_feature:
             return value
         if not isinstance(value, expected):
@@ -271,19 +290,23 @@ class AttachedService(Part):
             msgspec.convert(msgspec.to_builtins(value), expected)
         return value
 
-    def _report(self, what: str, error: Exception) -> str:
+    def _report(self, failure: str, error: Exception) -> str:
         """Log the error, and return its description."""
         if self._is_fatal(error):
             raise error
         is_known = isinstance(error, GatewayError | OSError)
-        why = str(error) if is_known and str(error) else f"{type(error).__name__}: {error}".rstrip(": ")
+        reason = str(error) if is_known and str(error) else f"{type(error).__name__}: {error}".rstrip(": ")
         _log.error(
-            f"a service {what}", extra={**self._facts(), "reason": why}, exc_info=None if is_known else error
+            f"a service {failure}",
+            extra={**self._facts(), "reason": reason},
+            exc_info=None if is_known else error,
         )
-        return f"feature {self.kind.installed_feature}: {why}" if self.kind.installed_feature else why
+        return f"feature {self.kind.installed_feature}: {reason}" if self.kind.installed_feature else reason
 
     def _is_fatal(self, error: Exception) -> bool:
-        """A broken invariant stops the gateway, unless it is that of an installed package."""
+        """Return whether an error must stop the gateway: an `InvariantError`, unless it is from a third-party
+        package.
+        """
         return isinstance(error, InvariantError) and not self.kind.installed_feature
 
     def _facts(self) -> dict[str, str]:
@@ -292,7 +315,7 @@ class AttachedService(Part):
 
 
 async def _contained(call: Coroutine[Any, Any, T], timeout_s: float | None) -> T:
-    """Limit the time of a call into a service, and turn each way in which it can fail into an `Exception`."""
+    """Await a call into a service with a timeout, converting every kind of failure to an `Exception`."""
     deadline = asyncio.timeout(timeout_s)
     final_deadline = asyncio.timeout(None if timeout_s is None else timeout_s + CLEANUP_S)
     try:
@@ -308,7 +331,7 @@ async def _contained(call: Coroutine[Any, Any, T], timeout_s: float | None) -> T
 
 
 class _GuardedSubscriber:
-    """A subscriber of an installed package. It neither interrupts the hub nor slows down reading."""
+    """Wraps a third-party subscriber so that it can neither raise into the hub nor slow down reading."""
 
     lag: Final = 0
     is_replaying: Final = False

@@ -17,7 +17,9 @@ if TYPE_CHECKING:
 
 
 class Changes:
-    """Imports and creates both on first use: most gateways run for months without a change."""
+    """Provides snapshots and the transaction, created on first use because most gateways run for months
+    without a change.
+    """
 
     def __init__(
         self, ports: Ports, *, loading: Worker, changing: Worker, is_settled: Callable[[], bool]
@@ -47,10 +49,10 @@ class Changes:
 
         ports = self._ports
         configuration = ports.host(Configuration)
-        home, state, filesystem = configuration.directory, ports.state, ports.filesystem
+        config_dir, state, filesystem = configuration.directory, ports.state, ports.filesystem
         return Transaction(
             TransactionPorts(
-                home=home,
+                home=config_dir,
                 record=TrialRecord(filesystem, state),
                 clock=ports.clock,
                 worker=self._changing,
@@ -59,7 +61,9 @@ class Changes:
                 reload=configuration.reload,
                 restart_pending=configuration.restart_pending,
                 restart=configuration.restart,
-                kept=partial(record_kept, filesystem=filesystem, home=home, state=state, clock=ports.clock),
+                kept=partial(
+                    record_kept, filesystem=filesystem, home=config_dir, state=state, clock=ports.clock
+                ),
                 is_journal_moved=lambda: (
                     journal_home(state, ports.site().journal.directory).resolve()
                     != configuration.journal.parent.resolve()

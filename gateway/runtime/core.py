@@ -1,4 +1,4 @@
-"""What every gateway has: values from links pass the hub to the journal, and commands go back."""
+"""The core data path: values flow from the links through the hub to the journal, and commands flow back."""
 
 from __future__ import annotations
 
@@ -45,11 +45,14 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("gateway")
 
-LINKS_STOP_S: Final = 1.0  # at a stop: for links to end; with the services all of it within 5 s
+LINKS_STOP_S: Final = 1.0  # timeout for links to stop; including the services, shutdown takes at most 5 s
 
 
 class Core:
-    """Services attach to it. Made with an open journal; nothing runs before `links.start`."""
+    """The core components, to which services attach.
+
+    Requires an open journal. Nothing runs before `links.start`.
+    """
 
     def __init__(
         self,
@@ -67,10 +70,10 @@ class Core:
         leads: Callable[[], Awaitable[bool]],
         told: Callable[[Command, CommandResult], None],
     ) -> None:
-        """`site_clock`: as devices are to believe it. `reading`: the thread that reads the journal.
+        """`site_clock` is the clock presented to devices, and `reading` the thread that reads the journal.
 
-        `fail(error)` stops the gateway. `leads()`: whether this one carries out what only one of several may.
-        `told(command, result)`: what became of each command.
+        `fail(error)` stops the gateway. `leads()` returns whether this gateway executes leader-only commands.
+        `told(command, result)` is called with the result of each command.
         """
         opened = audit.open(clock.wall_ns())
         for problem in opened.problems:
@@ -134,30 +137,32 @@ class Core:
         )
         self.overrides.open()
         gatekeeper.inhibition = self.overrides.objection
-        keeper = partial(CounterKeeper, clock=clock, run_in_thread=run_in_thread, launch=launch)
-        self._counters: Final = keeper(CounterFile(filesystem, state))
-        self._spans: Final = keeper(CounterFile(filesystem, state, SPANS))
+        make_counter_store = partial(CounterKeeper, clock=clock, run_in_thread=run_in_thread, launch=launch)
+        self._counters: Final = make_counter_store(CounterFile(filesystem, state))
+        self._spans: Final = make_counter_store(CounterFile(filesystem, state, SPANS))
         self.windows: TimeWindows | None = None
         segments = [segment for lane in LANES for segment in store.journal.segments(lane)[-2:]]
-        self._stopped_ns = max([segment.last_time_ns for segment in segments], default=0)  # the previous run
+        # time of the previous run's last record
+        self._stopped_ns = max([segment.last_time_ns for segment in segments], default=0)
         self._counts: Iterable[Count] = (
             *self._counters.read(),
             *self._spans.read(),
-        )  # until there are tags that go on from them
+        )  # saved counts, held until the tags that resume from them exist
 
     def _find_reading(self, device: str, tag: str) -> Reading | None:
-        return self.hub.image.find(device, tag)  # each configuration has another image
+        # looked up on each call, because each configuration has its own image
+        return self.hub.image.find(device, tag)
 
     def apply(self, compiled: Compiled, connect: Callable[[Compiled], Iterable[Subscription]]) -> None:
-        """Rules, image and commands of a configuration. Links that are new to it are started elsewhere.
+        """Apply the rules, process image and commands of a configuration. New links are started separately.
 
-        `connect(compiled)`: what services are to be told of.
+        `connect(compiled)` returns the subscriptions of the services.
         """
         site, layouts = compiled.site, compiled.layouts
         self.deliveries.set_site(site, compiled.journaled)
         streams: list[Subscription] = [
             *self.deliveries.streams(),
-            *((one, ()) for one in compiled.history),
+            *((stream, ()) for stream in compiled.history),
             *connect(compiled),
         ]
         self.links.use(compiled)
@@ -201,7 +206,7 @@ class Core:
 
     @property
     def parts(self) -> Mapping[str, Part]:
-        """For the status."""
+        """The core components that contribute to the status, by name."""
         return {
             "journal": self._store,
             "links": self.links,
@@ -211,11 +216,11 @@ class Core:
         }
 
     def read(self, device: str, tag: str) -> Reading | None:
-        """The last value; None where there is no such tag."""
+        """Return the latest reading of a tag, or None if there is no such tag."""
         return self.hub.image.find(device, tag)
 
     def maintain(self) -> None:
-        """Each second."""
+        """Run the periodic maintenance. Called once per second."""
         self._store.maintain()
         self.hub.each_second()
         for device in self.hub.source_times.devices_to_read():
@@ -228,7 +233,7 @@ class Core:
         self.server_events.maintain()
 
     async def stop(self) -> None:
-        """Read nothing more, and put what counters say on disk."""
+        """Stop the links, save the counters and server events, and flush the journal."""
         await self.links.stop(timeout_s=LINKS_STOP_S)
         await self._counters.close(self.hub.counts)
         await self._spans.close(self._counts_of_spans)
@@ -236,12 +241,13 @@ class Core:
         self._store.flush()
 
     def is_settled(self) -> bool:
-        """Once stopped: whether nothing more comes by itself."""
+        """Return whether all commands and journal commits have completed. Used during shutdown."""
         return not self.commands.under_way and not self._store.waiting_lanes()
 
     def _on_deadline(self, now_ns: int) -> None:
         try:
             self.hub.on_deadline(now_ns)
-        except Exception as error:  # noqa: BLE001 - what was held back would never be sent: nobody looks again
+        # fatal: the timer is not rearmed, so deferred changes would never be sent
+        except Exception as error:  # noqa: BLE001
             _log.exception("heartbeats and held back changes cannot be sent")
             self._fail(error)

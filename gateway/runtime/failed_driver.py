@@ -1,4 +1,7 @@
-"""Stands for a driver that could not be made: the status says why, and the other links run."""
+"""Placeholders for a driver or server that could not be created.
+
+They report the reason while other links keep running.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 
 
 class FailedDriver:
-    """Implements `LinkDriver`. Its tags have no value: nothing was ever read."""
+    """A `LinkDriver` that is permanently down. Its tags never have a value."""
 
     frames: Final = None
 
@@ -22,27 +25,28 @@ class FailedDriver:
         self._report: Final = LinkReport(state=LinkState.DOWN, address=address, reason=reason)
 
     async def run(self) -> None:
-        """There is nothing to do."""
+        """Return immediately, as there is nothing to run."""
 
-    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - nothing changes
-        """Down, and why."""
+    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - the report is constant
+        """Return a report with the state down and the reason for the failure."""
         return self._report
 
     def levels(self) -> tuple[Level, ...]:
-        """Nothing grows here."""
+        """Return no queue levels, as there are no queues."""
         return ()
 
-    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - as for all of them
-        """Why there is no driver."""
+    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - the same for all devices
+        """Return the reason why the driver could not be created."""
         return self._report.reason
 
-    async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:  # noqa: ARG002 - nothing is sent
-        """Refused."""
+    # nothing is sent
+    async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:  # noqa: ARG002
+        """Reject the command, because the link is offline."""
         return command.result(Outcome.REJECTED, self._report.reason, cause=RefusalCause.OFFLINE)
 
 
 class FailedServer:
-    """Implements `PointServer`. Nobody can connect to it."""
+    """A `PointServer` that is permanently down and accepts no connections."""
 
     frames: Final = None
     points: Final = 0
@@ -52,15 +56,15 @@ class FailedServer:
         self._report: Final = LinkReport(state=LinkState.DOWN, address=address, reason=reason)
 
     def bind(self, look: Callable[[Layout], Snapshot]) -> None:
-        """There is nobody who could see values."""
+        """Ignore the value source, as there are no clients."""
 
     async def run(self) -> None:
-        """There is nothing to do."""
+        """Return immediately, as there is nothing to run."""
 
-    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - nothing changes
-        """Down, and why."""
+    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - the report is constant
+        """Return a report with the state down and the reason for the failure."""
         return self._report
 
     def levels(self) -> tuple[Level, ...]:
-        """Nothing grows here."""
+        """Return no queue levels, as there are no queues."""
         return ()

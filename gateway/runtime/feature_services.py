@@ -50,7 +50,7 @@ def _shipped() -> list[InstalledFeature]:
 
 
 def _settings(feature: InstalledFeature, entry: ServiceEntry, compiled: Compiled) -> object:
-    """Return what the service receives, or None if the site lacks it."""
+    """Return the settings to pass to the service, or None if the site does not use it."""
     section = compiled.site.specs.get(entry.section)
     if entry.section and section is None:
         return None

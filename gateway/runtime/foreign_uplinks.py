@@ -1,4 +1,7 @@
-"""Uplinks of other packages: whatever they raise, the status says so, and everything else runs."""
+"""Wrappers for third-party uplinks.
+
+Their exceptions appear in the status while the rest of the gateway keeps running.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ T = TypeVar("T")
 
 
 class FailedUplink:
-    """Implements `Uplink` for one that could not be made. What is for it waits in the journal."""
+    """Placeholder for an `Uplink` that could not be created. Its data stays queued in the journal."""
 
     is_idle: Final = True
 
@@ -26,94 +29,101 @@ class FailedUplink:
         self._report: Final = UplinkReport(state=LinkState.DOWN, address="", reason=reason, refusal=reason)
 
     def connect(self, feed: UplinkFeed) -> None:
-        """Nothing is sent."""
+        """Ignore the feed, as nothing can be sent."""
 
     async def run(self) -> None:
-        """There is nothing to do."""
+        """Return immediately, as there is nothing to run."""
 
     def wake(self) -> None:
-        """As `connect`."""
+        """Ignore the notification, as nothing can be sent."""
 
     def report(self) -> UplinkReport:
-        """Down, and why."""
+        """Return a report with the state down and the reason for the failure."""
         return self._report
 
     def levels(self) -> tuple[Level, ...]:
-        """Nothing grows here."""
+        """Return no queue levels, as there are no queues."""
         return ()
 
 
 class GuardedUplink:
-    """Implements `Uplink` with one of a package. `run` is guarded by the supervisor."""
+    """Wraps a third-party `Uplink` and catches its exceptions.
+
+    Those of `run` are handled by the supervisor.
+    """
 
     def __init__(self, uplink: Uplink, spec: UplinkSpec) -> None:
         self._uplink: Final = uplink
         self._spec: Final = spec
-        self._faults: dict[str, str] = {}  # by what it was asked last
+        self._faults: dict[str, str] = {}  # method name → error from its last call
 
     def connect(self, feed: UplinkFeed) -> None:
-        """As `Uplink.connect`."""
+        """Connect the wrapped uplink to its feed, recording any exception."""
         self._try("connect", lambda: self._uplink.connect(feed), None)
 
     async def run(self) -> None:
-        """As `Uplink.run`."""
+        """Run the wrapped uplink."""
         await self._uplink.run()
 
     def wake(self) -> None:
-        """As `Uplink.wake`: called where a driver hands over its values."""
+        """Wake the wrapped uplink, recording any exception. Called while a driver submits its values."""
         self._try("wake", self._uplink.wake, None)
 
     @property
     def is_idle(self) -> bool:
-        """As `Uplink.is_idle`."""
+        """Whether the wrapped uplink is idle. True if the check raises an exception."""
         return self._try("is_idle", lambda: bool(self._uplink.is_idle), True)
 
     def report(self) -> UplinkReport:
-        """Its own; or down, with what it raised."""
+        """Return the uplink's report, or a down report with the error if one of its methods is failing."""
         failed = UplinkReport(state=LinkState.DOWN, address="")
-        found = self._try("report", self._checked_report, failed)
+        report = self._try("report", self._checked_report, failed)
         if not self._faults:
-            return found
-        asked, fault = next(iter(self._faults.items()))
-        reason = f"its kind, {self._spec.kind}, fails at {asked}: {fault}"
-        return UplinkReport(state=LinkState.DOWN, address=found.address, reason=reason, refusal=reason)
+            return report
+        method, message = next(iter(self._faults.items()))
+        reason = f"its kind, {self._spec.kind}, fails at {method}: {message}"
+        return UplinkReport(state=LinkState.DOWN, address=report.address, reason=reason, refusal=reason)
 
     def levels(self) -> tuple[Level, ...]:
-        """Its own that fit their bounds."""
+        """Return the uplink's queue levels, or none if they are invalid or the call fails."""
         return self._try("levels", self._checked_levels, ())
 
     async def publish_document(self, topic: bytes, payload: bytes) -> str | None:
-        """As `TakesDocuments.publish_document`, if it takes any."""
+        """Publish a document through the wrapped uplink.
+
+        Raise `LinkError` if it does not support documents.
+        """
         if not isinstance(self._uplink, TakesDocuments):
             raise LinkError(f"uplinks of kind {self._spec.kind} take no documents")
         return await self._uplink.publish_document(topic, payload)
 
     def _checked_report(self) -> UplinkReport:
-        found: object = self._uplink.report()
-        if not isinstance(found, UplinkReport):
-            raise TypeError(f"found {type(found).__name__}, expected an UplinkReport")
-        return found
+        report: object = self._uplink.report()
+        if not isinstance(report, UplinkReport):
+            raise TypeError(f"found {type(report).__name__}, expected an UplinkReport")
+        return report
 
     def _checked_levels(self) -> tuple[Level, ...]:
-        found = tuple(self._uplink.levels())
-        for level in found:
+        levels = tuple(self._uplink.levels())
+        for level in levels:
             if len(level.labels) + 1 != len(level.bound.labels):
                 expected = (
                     f"a label for each of {level.bound.labels} behind the first, which names the uplink"
                 )
                 raise ValueError(f"{level.bound.noun}: found {level.labels}, expected {expected}")
-        return found
+        return levels
 
-    def _try(self, asked: str, ask: Callable[[], T], otherwise: T) -> T:
+    def _try(self, method: str, call: Callable[[], T], otherwise: T) -> T:
         try:
-            found = ask()
-        except Exception as error:  # noqa: BLE001 - a package may be anybody's; it is logged whole
-            fault = f"{type(error).__name__}: {error}"
-            if self._faults.get(asked) != fault:
-                self._faults[asked] = fault
-                facts = {"uplink": self._spec.name, "kind": self._spec.kind, "asked": asked}
+            result = call()
+        # third-party code may raise anything; the traceback is logged
+        except Exception as error:  # noqa: BLE001
+            message = f"{type(error).__name__}: {error}"
+            if self._faults.get(method) != message:
+                self._faults[method] = message
+                facts = {"uplink": self._spec.name, "kind": self._spec.kind, "asked": method}
                 _log.error("uplink fails where it must not", extra=facts, exc_info=error)
             return otherwise
         if self._faults:
-            self._faults.pop(asked, None)
-        return found
+            self._faults.pop(method, None)
+        return result

@@ -1,4 +1,4 @@
-"""Writes down the tags that drivers find at their devices, and has the gateway reload for them."""
+"""Saves the tags that drivers discover on their devices, and triggers a reload to apply them."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from gateway.core.tasks import Launch
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import replace_file
 
-TIMES_MAX: Final = 5  # that a device's tags are taken over within `SPAN_NS`: some servers change all the time
+TIMES_MAX: Final = 5  # maximum updates of a device's tags within `SPAN_NS`, as some servers change constantly
 SPAN_NS: Final = 3600 * 10**9
 _log = logging.getLogger("gateway.found_tags")
 Tags = Sequence[tuple[str, dict[str, Any]]]
 
 
 class FoundTagsWriter:
-    """`take` gets what a driver found."""
+    """Saves the discovered tags that drivers pass to `take`."""
 
     def __init__(
         self,
@@ -39,10 +39,10 @@ class FoundTagsWriter:
         try_out: Callable[[Mapping[str, bytes]], object],
         reload: Callable[[], None],
     ) -> None:
-        """`is_as_loaded()`: whether the configuration on disk is the one that runs.
+        """`is_as_loaded()` returns whether the configuration on disk is the running one.
 
-        `try_out(files)` raises `ConfigError` where the configuration would have a fault with these files.
-        Both are called in the thread.
+        `try_out(files)` raises `ConfigError` if the configuration would be invalid with these files. Both are
+        called in the worker thread.
         """
         self._state: Final = state
         self._filesystem: Final = filesystem
@@ -52,12 +52,12 @@ class FoundTagsWriter:
         self._is_as_loaded: Final = is_as_loaded
         self._try_out: Final = try_out
         self._reload: Final = reload
-        self._waiting: Final[dict[str, Tags]] = {}  # by device
+        self._waiting: Final[dict[str, Tags]] = {}  # tags not yet saved, by device
         self._times_ns: Final[dict[str, deque[int]]] = {}
         self._one_by_one: Final = asyncio.Lock()
 
     def take(self, device: str, tags: Tags) -> None:
-        """As `TakeTags`. Returns at once."""
+        """Schedule saving a device's discovered tags, and return immediately. Implements `TakeTags`."""
         if device not in self._waiting:
             self._launch(f"found tags of {device}", self._take(device))
         self._waiting[device] = tags
@@ -71,9 +71,9 @@ class FoundTagsWriter:
             async with self._one_by_one:
                 written = await self._run_in_thread(partial(self._write, device, tags))
         except ConfigError as error:
-            faults = error.errors if isinstance(error, ConfigErrors) else (str(error),)
-            for fault in faults:
-                _log.error("found tags are not taken over", extra={"device": device, "fault": fault})
+            messages = error.errors if isinstance(error, ConfigErrors) else (str(error),)
+            for message in messages:
+                _log.error("found tags are not taken over", extra={"device": device, "fault": message})
         except OSError as error:
             reason = f"{error.filename or self._state}: {error.strerror or error}"
             _log.error("found tags cannot be written down", extra={"device": device, "reason": reason})
@@ -84,14 +84,18 @@ class FoundTagsWriter:
                 self._reload()
 
     def _write(self, device: str, tags: Tags) -> str:
-        """How many there are now, in words; empty where nothing is new."""
+        """Save a device's discovered tags.
+
+        Return their count as text for the log, or "" if nothing was written.
+        """
         path = file_of(self._state, device)
         before = path.read_bytes() if path.exists() else b""
-        found = read_found(before).now(tags)
-        data = found.text(device)
+        discovered = read_found(before).now(tags)
+        data = discovered.text(device)
         if data == before:
             return ""
-        if not self._is_as_loaded():  # it may be half written: only its user says when it is to run
+        # an edit may be incomplete, so only the operator may trigger that reload
+        if not self._is_as_loaded():
             _log.warning(
                 "found tags wait for a reload, as the configuration on disk was changed",
                 extra={"device": device},
@@ -101,5 +105,7 @@ class FoundTagsWriter:
         self._filesystem.make_directory(path.parent)
         replace_file(self._filesystem, path, data, by_way_of=path.with_suffix(".new"))
         return (
-            f"{len(found.tags)}, and {len(found.gone)} that are gone" if found.gone else str(len(found.tags))
+            f"{len(discovered.tags)}, and {len(discovered.gone)} that are gone"
+            if discovered.gone
+            else str(len(discovered.tags))
         )

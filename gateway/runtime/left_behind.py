@@ -19,13 +19,15 @@ NAME: Final = "earlier journal"
 
 
 class LeftBehind(Part):
-    """Records at each stop what waits in the journal, for a later start with another directory."""
+    """Records the journal's backlog at each stop, so that a later start with another directory can warn about
+    it.
+    """
 
     def __init__(self, file: WholeFile, journal: Path, services: Sequence[KeepsBacklog]) -> None:
         """Read the file. Blocks. `services` have not started yet."""
         self._file: Final = file
         self._journal: Final = str(journal.resolve())
-        self._stored: dict[str, str] = {}  # what waits, by directory
+        self._stored: dict[str, str] = {}  # description of the backlog, by directory
         try:
             self._stored = msgspec.json.decode(file.read() or b"{}", type=dict[str, str])
         except (StorageError, msgspec.DecodeError) as error:
@@ -49,11 +51,11 @@ class LeftBehind(Part):
         )
 
     def record(self, waiting: Sequence[str]) -> None:
-        """Store what waits in the current journal. Blocks."""
-        wanted = self.elsewhere | ({self._journal: ", ".join(waiting)} if waiting else {})
-        if wanted == self._stored:
+        """Save a description of the current journal's backlog. Blocks."""
+        backlogs = self.elsewhere | ({self._journal: ", ".join(waiting)} if waiting else {})
+        if backlogs == self._stored:
             return
         try:
-            self._file.write(msgspec.json.encode(wanted))
+            self._file.write(msgspec.json.encode(backlogs))
         except StorageError as error:
             _log.warning("cannot store what waits in the journal", extra={"reason": str(error)})

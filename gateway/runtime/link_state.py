@@ -27,7 +27,7 @@ def effective_report(report: LinkReport, qualities: Iterable[Quality | tuple[Qua
     is_lost = False
     for quality in qualities:
         for bits in set(quality) if isinstance(quality, tuple) else (quality,):
-            if not bits & BAD or bits & INVALID:  # a device that reports an invalid value does deliver
+            if not bits & BAD or bits & INVALID:  # an invalid value still shows that the device delivers data
                 return report
             is_lost = is_lost or bool(bits & COMM_LOST)
     if all(device.reason for device in devices):

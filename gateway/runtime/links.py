@@ -1,4 +1,4 @@
-"""Links where the gateway reads and commands: their drivers started, kept by a reload, stopped."""
+"""Starts and stops the drivers of device links, and keeps unchanged ones running across reloads."""
 
 from __future__ import annotations
 
@@ -52,10 +52,12 @@ CLOCKS_SHOWN_MAX: Final = 3  # warnings about device clocks, for each link
 
 
 class Links(Part):
-    """All links of a running gateway, and who carries out commands for their devices."""
+    """Manages the device links of a running gateway, and finds the driver that executes
+    a device's commands.
+    """
 
     def __init__(self, compiled: Compiled, *, supervisor: Supervisor, clock: Clock, state: Path) -> None:
-        """`state`: the gateway's state directory."""
+        """`state` is the gateway's state directory."""
         self._compiled = compiled
         self._state: Final = state
         self._supervisor: Final = supervisor
@@ -72,23 +74,26 @@ class Links(Part):
 
     @property
     def running(self) -> Mapping[str, Link]:
-        """By name."""
+        """The running links, by name."""
         return self._running
 
     def use(self, compiled: Compiled) -> None:
-        """From now on this is the configuration."""
+        """Set the active configuration."""
         self._compiled = compiled
 
     def recall_from(self, history: PastValues) -> None:
-        """Where drivers find the last values of before they were started. Called before `start`."""
+        """Set the history from which drivers get values recorded before they started.
+
+        Called before `start`.
+        """
         self._history = history
 
     def report_tags_to(self, take_tags: TakeTags) -> None:
-        """Who gets the tags that drivers find at their devices. Called before `start`."""
+        """Set the callback that receives the tags that drivers discover. Called before `start`."""
         self._take_tags = take_tags
 
     def find_readings_with(self, find: Callable[[str, str], Reading | None]) -> None:
-        """How drivers look at tags of other devices. Called before `start`."""
+        """Set the function with which drivers read the tags of other devices. Called before `start`."""
         self._find_reading = find
 
     def find_image_with(self, image: Callable[[], Image]) -> None:
@@ -115,14 +120,17 @@ class Links(Part):
         return policies
 
     def find_tags(self) -> None:
-        """Have drivers look for them again."""
+        """Ask the drivers that support tag discovery to run it again."""
         for link in self._running.values():
             driver: object = link.driver
             if isinstance(driver, TagFindingDriver):
                 driver.find_tags()
 
     def start(self, sink: Sink, alarms: ReportedAlarms | None = None) -> None:
-        """Start those that do not run yet; what they read goes to `sink`, faults of devices to `alarms`."""
+        """Start the links that are not running yet.
+
+        Their values go to `sink`, and device faults to `alarms`.
+        """
         site = self._compiled.site
         for name, parts in self._compiled.links.items():
             if name not in self._running:
@@ -132,12 +140,13 @@ class Links(Part):
                     driver.report_faults_to(alarms)
                 link = self._running[name] = Link(spec, fingerprint(site, name), parts, driver)
                 self._supervisor.spawn(link.task, driver.run)
-            self._running[name] = self._running.pop(name)  # in the order of the configuration
+            self._running[name] = self._running.pop(name)  # reinsert to keep the configuration's order
 
     def _made(self, spec: LinkSpec, parts: CompiledLink, sink: Sink) -> LinkDriver:
         try:
             driver: object = parts.make_driver(sink=sink, clock=self._clock)
-        except Exception as error:  # noqa: BLE001 - the fault of one driver must not stop the others; it is logged whole
+        # one failing driver must not stop the others; the traceback is logged
+        except Exception as error:  # noqa: BLE001
             _log.exception("driver cannot be made", extra={"link": spec.name, "driver": spec.driver})
             return FailedDriver(spec.model.peer(), f"its driver fails: {type(error).__name__}: {error}")
         if isinstance(driver, LinkDriver):
@@ -157,7 +166,10 @@ class Links(Part):
         return FailedDriver(spec.model.peer(), reason)
 
     def _find_value(self, device: str, tag: str) -> tuple[Value, Quality] | None:
-        """As `FindValue`."""
+        """Return a tag's latest value and quality, marked as stale if too old, or None.
+
+        Implements `FindValue`.
+        """
         reading = self._find_reading(device, tag)
         if reading is None:
             return None
@@ -167,7 +179,7 @@ class Links(Part):
         return reading.value, reading.quality | (UNCERTAIN | STALE if is_stale else GOOD)
 
     async def stop_changed(self, compiled: Compiled) -> list[Link]:
-        """Stop those that are gone, or of which `compiled` says something new to their drivers. Which."""
+        """Stop the links that `compiled` removes or changes, and return them."""
         changed = [link for name, link in self._running.items() if compiled.links.get(name) is not link.parts]
         for link in changed:
             await self._supervisor.stop(link.task)
@@ -175,31 +187,35 @@ class Links(Part):
         return changed
 
     async def stop(self, *, timeout_s: float) -> None:
-        """All of them at once."""
+        """Stop all links concurrently."""
         stopping = [self._supervisor.stop(link.task, timeout_s=timeout_s) for link in self._running.values()]
         await asyncio.gather(*stopping)
 
     def target_of(self, device: str) -> CommandTarget | None:
-        """Who carries out a device's commands; None where its link does not run."""
+        """Return the object that executes a device's commands, or None if its link is not running."""
         link = self._link_of(device)
         if link is None:
             return None
         target: CommandTarget = link.driver
-        found = self._compiled.expressions
-        return ScaledTarget(target, found.writes, found.tags) if found.writes else target
+        expressions = self._compiled.expressions
+        return ScaledTarget(target, expressions.writes, expressions.tags) if expressions.writes else target
 
     def offline_reason(self, device: str) -> str:
-        """Why a device cannot be written to now; empty while it can."""
+        """Return why a device cannot be written to at present, or "" if it can."""
         link = self._link_of(device)
         if link is None:
             return "its link does not run"
         try:
             return link.driver.offline_reason(device)
-        except Exception as error:  # noqa: BLE001 - who gave the command gets an answer, whatever the driver does
+        # the command's sender must get a response even if the driver fails
+        except Exception as error:  # noqa: BLE001
             return f"its driver fails to tell whether it is there: {type(error).__name__}: {error}"
 
     def read_now(self, device: str) -> str:
-        """Have it asked for all its tags, whatever its schedule says; why that cannot be, else empty."""
+        """Request an immediate read of all tags of a device.
+
+        Return "" on success, or the reason why it is not possible.
+        """
         link = self._link_of(device)
         if link is None:
             return "its link does not run"
@@ -210,27 +226,27 @@ class Links(Part):
         return ""
 
     def driver_of(self, device: str) -> LinkDriver | None:
-        """Of a device's link; None where it does not run."""
+        """Return the driver of a device's link, or None if the link is not running."""
         link = self._link_of(device)
         return None if link is None else link.driver
 
     def compiled_links(self) -> Iterable[object]:
-        """As `Devices.compiled_links`."""
+        """Return the compiled form of each running link."""
         return [link.parts for link in self._running.values()]
 
     def _link_of(self, device: str) -> Link | None:
         spec = self._compiled.site.devices.get(device)
         return None if spec is None else self._running.get(spec.link)
 
-    # As a part of the status
+    # Status reporting
 
     def frames_of(self, link: str) -> FrameLog | None:
-        """As `FrameSource.frames_of`."""
-        found = self._running.get(link)
-        return None if found is None else found.driver.frames
+        """Return the frame log of a link, or None if it has none or is not running."""
+        running_link = self._running.get(link)
+        return None if running_link is None else running_link.driver.frames
 
     def each_second(self) -> None:
-        """For rates."""
+        """Sample the links' counters to calculate rates."""
         now_ns, counts = self._clock.monotonic_ns(), dict[str, int]()
         for name, link in self._running.items():
             requests, points, busy_ns = self._reports.show(link.driver, link.spec, now_ns, _counts)
@@ -238,7 +254,7 @@ class Links(Part):
         self._rates.sample(now_ns, counts)
 
     def status(self) -> tuple[LinkStatus, ...]:
-        """Each of them."""
+        """Return the status of each link."""
         now_ns, clocks = self._clock.monotonic_ns(), self._clocks()
         return tuple(
             [
@@ -264,12 +280,12 @@ class Links(Part):
         return {name: first_few(texts, CLOCKS_SHOWN_MAX) for name, texts in self._clock_warnings().items()}
 
     def levels(self) -> Iterator[Level]:
-        """What is bounded in their drivers."""
+        """Yield the queue depths and limits of all drivers."""
         for link in self._running.values():
             yield from self._reports.levels(link.driver, link.spec)
 
     def summary(self) -> str:
-        """How many are up."""
+        """Return a summary of how many links are up."""
         now_ns = self._clock.monotonic_ns()
         up = [
             self._reports.show(link.driver, link.spec, now_ns, partial(self._effective, link)).is_up
@@ -278,7 +294,7 @@ class Links(Part):
         return f"links {sum(up)} of {len(up)} up"
 
     def paused_scans(self) -> Family:
-        """For the metrics."""
+        """Return the metric that counts each link's scans skipped because of storage backpressure."""
         now_ns = self._clock.monotonic_ns()
         return Family(
             name="gateway_link_paused_scans_total",
@@ -329,11 +345,11 @@ class Links(Part):
 
 
 def _no_reading(_device: str, _tag: str) -> None:
-    """Before there are any."""
+    """Return None. This is the default lookup until readings are available."""
 
 
 def is_up(report: LinkReport) -> bool:
-    """For `Reports.show`."""
+    """Return whether a report's link is up. Used as a callback for `Reports.show`."""
     return report.is_up
 
 

@@ -1,4 +1,4 @@
-"""What is of the whole process and of no part: its threads, its tasks, its log."""
+"""Reports on process-wide resources: threads, tasks and the log."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ WATCHDOG_TASK: Final = "heart"
 
 
 class Process(Part):
-    """For the metrics."""
+    """Provides the health component and metrics of the process itself."""
 
     def __init__(
         self, *, threads: Callable[[], Iterable[Level]], crashes: Mapping[str, int], links: Links
     ) -> None:
-        """`threads()`: how much work waits for each. `crashes`: by task."""
+        """`threads()` returns the queue depth of each worker thread. `crashes` holds crash counts by task."""
         self._threads: Final = threads
         self._crashes: Final = crashes
         self._links: Final = links
@@ -33,12 +33,12 @@ class Process(Part):
         return (Component(kind=ComponentKind.SERVICE, name=PROCESS_NAME, tasks=tasks, is_vital=True),)
 
     def levels(self) -> Iterator[Level]:
-        """Of threads and of the log."""
+        """Yield the queue depths of the worker threads and the log."""
         yield from self._threads()
         yield from log_levels()
 
     def metrics(self) -> Iterable[Family]:
-        """What went wrong, and what was left out."""
+        """Yield the metrics for task crashes and skipped scans."""
         yield Family(
             name="gateway_task_crashes_total",
             help="Crashes of a part of the gateway; it is started again.",

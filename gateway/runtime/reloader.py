@@ -75,7 +75,7 @@ class Reloader:
             self._supervisor.launch("reload", self._run())
 
     async def reload(self) -> Sequence[str]:
-        """As `Configuration.reload`."""
+        """Request a reload and wait for it. Return the errors if the new configuration was rejected."""
         done = asyncio.get_running_loop().create_future()
         self._waiters.append(done)
         self.request()
@@ -98,9 +98,9 @@ class Reloader:
                 else:
                     with growing():
                         await self._reload_config()
-                        self._on_loaded()  # and nothing refers to the old configuration any more
+                        self._on_loaded()  # by now, nothing refers to the old configuration
                     await self._worker.run(give_back)
-                if self.requested == requested:  # else the files changed again meanwhile
+                if self.requested == requested:  # otherwise another reload was requested in the meantime
                     break
             self._core.links.find_tags()
         finally:
@@ -114,7 +114,7 @@ class Reloader:
     async def _reload_config(self) -> None:
         """Apply a new configuration and restart only what changed, or keep the old one and report why."""
         try:
-            compiled = await self._worker.run(self._loader.load)  # seconds of work where there are many tags
+            compiled = await self._worker.run(self._loader.load)  # takes seconds with many tags
         except ConfigError as error:
             self._status.refused = error.errors if isinstance(error, ConfigErrors) else (str(error),)
             for line in self._status.refused:
@@ -131,8 +131,8 @@ class Reloader:
         stopped = await self._core.links.stop_changed(compiled)
         self._services.make(compiled)
         ended = await self._services.release(compiled)
-        for layout, shown in zip(compiled.layouts, compiled.shown, strict=True):  # no await from here …
-            layout.show_as(shown)
+        for layout, display in zip(compiled.layouts, compiled.shown, strict=True):  # no await from here …
+            layout.show_as(display)
         self._store.set_config(site.version, compiled.journaled)
         self._apply(compiled)  # … to the hub's new connections
         self._core.links.start(

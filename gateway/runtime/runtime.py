@@ -55,11 +55,11 @@ if TYPE_CHECKING:
 _log = logging.getLogger("gateway")
 
 MAINTAIN_EVERY_S: Final = 1.0
-EXIT_RESTART: Final = -1  # no exit code: the caller runs the gateway again in the same process
+EXIT_RESTART: Final = -1  # not a real exit code: the caller restarts the gateway in the same process
 
 
 class Gateway:
-    """One process: `run` until a signal, `reload` on SIGHUP."""
+    """The gateway process. `run` runs it until a stop signal, and SIGHUP reloads its configuration."""
 
     def __init__(
         self,
@@ -70,12 +70,12 @@ class Gateway:
         loaded: Callable[[], None] = lambda: None,
         startup: Startup | None = None,
     ) -> None:
-        """`loaded()`: after the start, and after each reload, all that will stay is there."""
+        """`loaded()` is called after the start and after each reload, once all long-lived objects exist."""
         self._config = config
         self._loaded = loaded
         self._state = state
         self._clock = clock
-        self._site_clock: Clock = clock  # as devices, servers and commands are to believe it
+        self._site_clock: Clock = clock  # the clock presented to devices, servers and commands
         self._stop = asyncio.Event()
         self._exit_code = 0
         self._supervisor = Supervisor()
@@ -106,8 +106,12 @@ class Gateway:
         return self._active.site
 
     async def run(self, site: Site) -> int:
-        """Until SIGINT or SIGTERM; the exit code. Raises `GatewayError` where it cannot even start."""
-        if site.journal.unsynchronised == "trust":  # journal and status go by what the operating system says
+        """Run until SIGINT or SIGTERM, and return the exit code.
+
+        Raise `GatewayError` if the gateway cannot start.
+        """
+        # the journal and the status still use the operating system's synchronisation state
+        if site.journal.unsynchronised == "trust":
             self._site_clock = TrustedClock(self._clock)
         self._active = ActiveConfiguration(compile_site(site))
         self._active.site = self.compiled.site = self.compiled.site.without_text()
@@ -140,7 +144,7 @@ class Gateway:
         self._stop.set()
 
     async def _serve(self, audit: Audit) -> None:
-        """Everything that needs an open journal."""
+        """Wire up, run and stop the components that need an open journal."""
         loop = asyncio.get_running_loop()
         self._wire(self.compiled, audit)
         self._store.report_orphans(self._core.deliveries.leaving_rules())
@@ -151,7 +155,8 @@ class Gateway:
             async with self._supervisor:
                 try:
                     await self._start()
-                except GatewayError as error:  # raised below: here it would come out as one of a group
+                # raised below, as here it would be wrapped in an exception group
+                except GatewayError as error:
                     failure = error
                 else:
                     await self._stop.wait()
@@ -166,12 +171,13 @@ class Gateway:
             raise failure
 
     async def _start(self) -> None:
-        """Raises `GatewayError` where something vital cannot."""
+        """Start the services and links. Raise `GatewayError` if a vital component fails to start."""
         if self._startup is not None and self._startup.trial is not None:
             self._changes.transaction.expect(self._startup.trial)
         await self.services.start(self.compiled, outlives_links=True)
         self.links.start(self.hub, self._ports.service(ReportedAlarms))
-        self._supervisor.spawn(MAINTENANCE_TASK, self._maintain)  # a service may take its time
+        # started first, because a service may be slow to start
+        self._supervisor.spawn(MAINTENANCE_TASK, self._maintain)
         self._supervisor.spawn(WATCHDOG_TASK, self._heart().run)
         await self.services.start(self.compiled, outlives_links=False)
         self.services.remove_leftovers(self.compiled)
@@ -189,17 +195,20 @@ class Gateway:
         notify_systemd("READY=1")
         self._is_started = True
         if self._startup is not None:
-            set_watchdog()  # `gateway run` has extended it for this start
+            set_watchdog()  # restore the timeout that `gateway run` extended for this start
             if self._startup.trial is not None:
                 self._changes.transaction.resume(self._startup.trial)
         self._reloader.enable()
 
     def _broken(self, group: BaseExceptionGroup[BaseException]) -> None:
-        """A part found something that cannot be: say what, and end; anything else is not ours to swallow."""
-        found, others = group.split(InvariantError)
-        if others is not None or found is None:
+        """Log an `InvariantError` and set exit code 1.
+
+        Re-raise the group if it contains any other exception.
+        """
+        invariant_errors, others = group.split(InvariantError)
+        if others is not None or invariant_errors is None:
             raise group
-        _log.critical("gateway stops: something that cannot be is", exc_info=found)
+        _log.critical("gateway stops: something that cannot be is", exc_info=invariant_errors)
         self._exit_code = 1
 
     # Wiring
@@ -283,11 +292,11 @@ class Gateway:
         self._apply(compiled)
 
     def _host_parts(self, site: Site, loader: ConfigLoader) -> dict[object, object]:
-        """Return what `Ports.host` finds, by interface."""
+        """Return the host components that `Ports.host` provides, by interface."""
         core, store = self._core, self._store
         history = HistoryService(store.journal, clock=self._clock)
         core.links.recall_from(history)
-        found = FoundTagsWriter(
+        tags_writer = FoundTagsWriter(
             self._state,
             filesystem=store.filesystem,
             clock=self._clock,
@@ -297,7 +306,7 @@ class Gateway:
             try_out=loader.load,
             reload=self._reloader.request,
         )
-        core.links.report_tags_to(found.take)
+        core.links.report_tags_to(tags_writer.take)
         configuration = Configuration(
             directory=site.directory,
             main_file=main_file(self._config),
@@ -326,7 +335,7 @@ class Gateway:
         }
 
     def _parts(self) -> Mapping[str, Part]:
-        """All that tell of themselves."""
+        """Return all components that report status, by name."""
         others: dict[str, Part] = {
             "surroundings": self._surroundings,
             "process": self._process,
@@ -338,7 +347,7 @@ class Gateway:
         return {**self._core.parts, **self.services.parts, **others}
 
     def _apply(self, compiled: Compiled) -> None:
-        """This is the configuration from now on. Links and services that are new are started elsewhere."""
+        """Make a configuration the active one. New links and services are started separately."""
         self._active.site = compiled.site
         self._core.apply(compiled, self.services.connect)
         self._active.compiled = compiled
@@ -353,19 +362,19 @@ class Gateway:
         self._core.deliveries.disk_failed()
 
     def _restart(self) -> None:
-        """Stop in order and start again, unless the gateway is already stopping."""
+        """Shut down cleanly and restart, unless the gateway is already stopping."""
         if not self._stop.is_set():
             self._exit_code = EXIT_RESTART
             self._stop.set()
 
     def _fail(self, error: BaseException) -> None:
-        """Something the gateway cannot go on without."""
+        """Log a fatal error and stop the gateway with exit code 1."""
         _log.critical("gateway stops", extra={"reason": str(error)})
         self._exit_code = 1
         self._stop.set()
 
     def _read_files(self, work: Callable[[], None]) -> None:
-        """Aside: a disk may take its time."""
+        """Run file-reading work in a worker thread, because the disk may be slow."""
 
         def failed(error: BaseException) -> None:
             _log.error("certificates are not looked at", exc_info=error)
@@ -385,7 +394,7 @@ class Gateway:
             self.status.each_second()
 
     async def _drain(self) -> None:
-        """Stop reading, then give far ends a moment to acknowledge what is on its way."""
+        """Stop reading, then give peers a short time to acknowledge the messages in flight."""
         of_services = self.services.backlog()
         await self.services.stop(outlives_links=False)
         await self._core.stop()
@@ -407,9 +416,9 @@ class Gateway:
             self._exit_code = self._exit_code or 1
 
     def _thread_levels(self) -> tuple[Level, ...]:
-        """Work that waits for the threads, against how much may have been asked for."""
+        """Return the queue depth of each worker thread, with its expected maximum."""
         return (
             self._reading.level(self._core.deliveries.count),
             self._auditing.level(REFUSED_AT_ONCE_MAX),
-            self._loading.level(4),  # a reload, found tags, and what a cloud and people want
+            self._loading.level(4),  # a reload, discovered tags, and requests from a cloud and from users
         )

@@ -1,4 +1,4 @@
-"""Links where the gateway is the server: started, kept by a reload that changes nothing of them, stopped."""
+"""Starts and stops server links, and keeps unchanged ones running across reloads."""
 
 from __future__ import annotations
 
@@ -46,24 +46,24 @@ from gateway.runtime.links import is_up
 
 _log = logging.getLogger("gateway.links")
 
-STOP_S: Final = 0.8  # for one to end
+STOP_S: Final = 0.8  # stop timeout of one server
 
 
 class Server(msgspec.Struct):
-    """One server as it runs."""
+    """A running server link."""
 
     parts: CompiledServer
     driver: PointServer
-    alarms: Alarms | None = None  # that it shows
+    alarms: Alarms | None = None  # the alarms that the server exposes
 
     @property
     def task(self) -> str:
-        """The name of its task."""
+        """The name of the server's supervisor task."""
         return f"server {self.parts.link.name}"
 
     @property
     def takers(self) -> dict[str, EventFeed]:
-        """What its groups of clients are still to be told, by the `taker_name` of each."""
+        """The event feed of each client group, keyed by its `taker_name`."""
         return {taker_name(self.parts.link.name, group): feed for group, feed in self.driver.feeds.items()}
 
 
@@ -84,7 +84,10 @@ class Servers(FlowService[Compiled]):
         devices: DeviceReader,
         alarms: Callable[[], Alarms | None],
     ) -> None:
-        """`image()`: the last values, as the hub has them now. `alarms()`: None while there are none."""
+        """`image()` returns the hub's current process image.
+
+        `alarms()` returns the alarm service, or None if there is none.
+        """
         self._supervisor: Final = supervisor
         self._clock: Final = clock
         self._commands: Final = BridgedCommandService(commands)
@@ -100,19 +103,21 @@ class Servers(FlowService[Compiled]):
 
     @property
     def running(self) -> Mapping[str, Server]:
-        """By the name of the link."""
+        """The running servers, by link name."""
         return self._running
 
-    # Life
+    # Life cycle
 
     def connect(self, section: Compiled) -> Iterable[Subscription]:
-        """Nothing is subscribed here: what clients must not miss comes by way of the journal."""
+        """Return no subscriptions: events that clients must not miss are delivered through the journal."""
         self._commands.set(section.bridges.inverses)
         return ()
 
     async def start(self, section: Compiled) -> None:
-        """Start those that do not run yet; all show the values of the configuration from now on."""
-        look = self._image().snapshot
+        """Start the servers that are not running yet, and bind all servers to the current configuration's
+        values.
+        """
+        snapshot = self._image().snapshot
         for name, parts in section.servers.items():
             server = self._running.get(name)
             if server is None:
@@ -129,16 +134,16 @@ class Servers(FlowService[Compiled]):
                 alarms: object = self._alarms()
                 if isinstance(driver, FaultReportingDriver) and isinstance(alarms, ReportedAlarms):
                     driver.report_faults_to(alarms)
-            found = self._running[name]
-            if server is not None and isinstance(found.driver, AdaptingServer):
-                found.driver.adapt(parts)
-            found.driver.bind(look)
-            self._show_alarms(found)
-            for taker, feed in found.takers.items():
-                feed.connect(self._deliveries.lanes_of(taker))
-                self._deliveries.attach(taker, feed.wake)
+            running_server = self._running[name]
+            if server is not None and isinstance(running_server.driver, AdaptingServer):
+                running_server.driver.adapt(parts)
+            running_server.driver.bind(snapshot)
+            self._show_alarms(running_server)
+            for consumer, feed in running_server.takers.items():
+                feed.connect(self._deliveries.lanes_of(consumer))
+                self._deliveries.attach(consumer, feed.wake)
             if server is None:
-                self._supervisor.spawn(found.task, found.driver.run)
+                self._supervisor.spawn(running_server.task, running_server.driver.run)
 
     def _show_alarms(self, server: Server) -> None:
         alarms = self._alarms()
@@ -151,13 +156,14 @@ class Servers(FlowService[Compiled]):
             return parts.make_server(
                 command_service=self._commands, launch=self._supervisor.launch, clock=self._clock
             )
-        except Exception as error:  # noqa: BLE001 - the fault of one driver must not stop the others; it is logged whole
+        # one failing driver must not stop the others; the traceback is logged
+        except Exception as error:  # noqa: BLE001
             spec = parts.link
             _log.exception("server cannot be made", extra={"link": spec.name, "driver": spec.driver})
             return FailedServer(spec.model.peer(), f"its driver fails: {type(error).__name__}: {error}")
 
     async def release(self, section: Compiled) -> int:
-        """Stop those that are gone, or of which the configuration says something new."""
+        """Stop the servers that the new configuration removes or changes, and return their number."""
         changed = [
             name
             for name, server in self._running.items()
@@ -166,35 +172,35 @@ class Servers(FlowService[Compiled]):
         for name in changed:
             server = self._running.pop(name)
             await self._supervisor.stop(server.task)
-            for taker in server.takers:
-                self._deliveries.detach(taker)
+            for consumer in server.takers:
+                self._deliveries.detach(consumer)
         return len(changed)
 
     async def reload(self, section: Compiled) -> bool:
-        """As `start`."""
+        """Apply a new configuration in the same way as `start`. Never needs a restart."""
         await self.start(section)
         return True
 
     async def stop(self) -> None:
-        """All of them."""
+        """Stop all servers concurrently."""
         tasks = [server.task for server in self._running.values()]
         await asyncio.gather(*[self._supervisor.stop(task, timeout_s=STOP_S) for task in tasks])
 
     def commanded(self, command: Command, result: CommandResult) -> None:
-        """As `CommandListener.commanded`: for servers that tell their clients."""
+        """Pass a command's result to the servers that report it to their clients as an event."""
         for server in self._running.values():
             if isinstance(server.driver, LogsEvents):
                 server.driver.commanded(command, result)
 
-    # As a part of the status
+    # Status reporting
 
     def frames_of(self, link: str) -> FrameLog | None:
-        """As `FrameSource.frames_of`."""
-        found = self._running.get(link)
-        return None if found is None else found.driver.frames
+        """Return the frame log of a server link, or None if it has none or is not running."""
+        running_server = self._running.get(link)
+        return None if running_server is None else running_server.driver.frames
 
     def status(self) -> tuple[ServerStatus, ...]:
-        """Each of them."""
+        """Return the status of each server."""
         now_ns = self._clock.monotonic_ns()
         return tuple(
             [
@@ -217,18 +223,18 @@ class Servers(FlowService[Compiled]):
             yield self._reports.show(driver, spec, now_ns, convert)
 
     def summary(self) -> str:
-        """How many are up."""
+        """Return a summary of how many servers are up, or "" if there are none."""
         now_ns = self._clock.monotonic_ns()
         running = self._running.values()
-        up = [self._reports.show(one.driver, one.parts.link, now_ns, is_up) for one in running]
+        up = [self._reports.show(server.driver, server.parts.link, now_ns, is_up) for server in running]
         return f"servers {sum(up)} of {len(up)} up" if up else ""
 
     def levels(self) -> Iterator[Level]:
-        """What is bounded in them."""
+        """Yield the queue depths and limits of all servers and their event feeds."""
         for server in self._running.values():
             yield from self._reports.levels(server.driver, server.parts.link)
-            for taker in server.takers:
-                yield from self._deliveries.levels_of(taker)
+            for consumer in server.takers:
+                yield from self._deliveries.levels_of(consumer)
 
     def _shown(self, name: str, server: Server, report: LinkReport) -> ServerStatus:
         driver = server.driver

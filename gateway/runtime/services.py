@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 class Services:
-    """The services that the site has."""
+    """Manages the services that the site is configured to use."""
 
     def __init__(self, kinds: Sequence[ServiceKind], ports: Callable[[], Ports]) -> None:
         """`ports` is first called by `make`, so that the gateway's parts can be built with this object."""
@@ -44,7 +44,7 @@ class Services:
                 yield attached.service
 
     def find(self, interface: Callable[..., T], *, running_only: bool = True) -> Sequence[T]:
-        """As `Ports.services`."""
+        """Return the services that implement an interface. Implements `Ports.services`."""
         matches = self._by_interface.get((interface, running_only))
         if matches is None:
             matches = self._by_interface[interface, running_only] = tuple(
@@ -69,7 +69,7 @@ class Services:
         self._by_interface.clear()
 
     def connect(self, compiled: Compiled) -> list[Subscription]:
-        """Return what the hub has to report to the services from now on."""
+        """Return the hub subscriptions of all services for this configuration."""
         return [
             entry for attached, section in self._configured(compiled) for entry in attached.connect(section)
         ]
@@ -81,9 +81,9 @@ class Services:
                 await self._start(attached, section)
 
     async def release(self, compiled: Compiled) -> Mapping[str, int]:
-        """Prepare for a new configuration: end what it changes, and stop the services that it lacks.
+        """Prepare for a new configuration: stop the parts that it changes and the services that it removes.
 
-        Returns the number of parts that were ended, by service.
+        Returns the number of stopped parts, by service.
         """
         ended: dict[str, int] = {}
         for name, attached in list(self._attached.items()):
@@ -96,7 +96,10 @@ class Services:
         return ended
 
     async def reload(self, compiled: Compiled, *, has_new_files: bool = False) -> list[str]:
-        """Apply what is new to each service. Return the names of those that need a restart for it."""
+        """Apply the new configuration to each service.
+
+        Return the names of those that need a restart to apply it.
+        """
         later = [
             kind.name
             for kind in self._kinds
@@ -128,7 +131,9 @@ class Services:
             await asyncio.gather(*map(self._stop, stopping))
 
     def remove_leftovers(self, compiled: Compiled) -> None:
-        """Delete the files that a service which the site lacks would otherwise leave in effect."""
+        """Delete the state files of services that are no longer configured, which would otherwise remain in
+        effect.
+        """
         for kind in self._kinds:
             if kind.leftovers and kind.section_of(compiled) is None:
                 try:
@@ -153,10 +158,10 @@ class Services:
         if was_running:
             await attached.stop()
 
-    # What the gateway asks of all services
+    # Calls that go to all services
 
     async def leads(self) -> bool:
-        """Return whether this gateway executes the commands that only one of several gateways may."""
+        """Return whether this gateway is the leader, and so executes leader-only commands."""
         return any([await service.leads() for service in self.find(Leading)])
 
     def url(self) -> str:

@@ -31,7 +31,10 @@ class _RunInThread(Protocol):
 
 
 class Snapshots:
-    """Work that grows with the number of tags runs on a thread."""
+    """Takes snapshots of the gateway's state.
+
+    Work that grows with the number of tags runs in a worker thread.
+    """
 
     def __init__(self, ports: Ports, *, is_settled: Callable[[], bool], run_in_thread: _RunInThread) -> None:
         """`is_settled` returns False during the start and during a reload."""
@@ -48,13 +51,13 @@ class Snapshots:
         """Return the gateway's current state."""
         site, was_settled = self._site(), self._is_settled()
         settings = await self._run_in_thread(partial(component_settings, site, self._state, self._clock))
-        checks = {known.peer: known.check for known in settings.values() if known.check is not None}
+        checks = {entry.peer: entry.check for entry in settings.values() if entry.check is not None}
         results = await self._probes.results(checks, probing)
         verdicts = {verdict.facts.id: verdict for verdict in self._status.model.report().verdicts}
         components, now_ns = {}, self._clock.monotonic_ns()
         for key in [*verdicts, *[key for key in settings if key.startswith(PATH)]]:
-            known = settings.get(key, _UNKNOWN)
-            components[key] = _component(verdicts.get(key), known, results.get(known.peer), now_ns)
+            entry = settings.get(key, _UNKNOWN)
+            components[key] = _component(verdicts.get(key), entry, results.get(entry.peer), now_ns)
         if not (was_settled and self._is_settled() and site is self._site()):
             components[_RELOAD] = ComponentSnapshot(state="starting")
         status, tags = msgspec.json.encode(self._status.status()), self._status.good_tags()
@@ -70,14 +73,14 @@ def _component(
     verdict: Verdict | None, settings: ComponentSettings, probe: tuple[Reach, str] | None, now_ns: int
 ) -> ComponentSnapshot:
     reach, error = probe or (Reach.UNKNOWN, "")
-    known = ComponentSnapshot(
+    snapshot = ComponentSnapshot(
         driver=settings.driver, settings=settings.digest, reach=reach, reach_error=error
     )
     if verdict is None:
-        return known
+        return snapshot
     facts = verdict.facts
     return msgspec.structs.replace(
-        known,
+        snapshot,
         state=verdict.state.value,
         reason=verdict.reason,
         progress=facts.progress or 0,

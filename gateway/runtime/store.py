@@ -1,4 +1,4 @@
-"""The journal of a running gateway, and what happens when its disk does not."""
+"""The journal of a running gateway, and the handling of disk failures."""
 
 from __future__ import annotations
 
@@ -34,23 +34,27 @@ from gateway.pipeline.views.source import JournalStatus
 
 _log = logging.getLogger("gateway.journal")
 
-HISTORY_SEGMENTS_MIN: Final = 32  # what is deleted at once is a small part of what may be kept
-LOW_MEMORY_BYTES: Final = 64 << 20  # of the machine: with less, nothing is held that can go to disk
-CURSOR_SAVE_MS: Final = 1500  # above a second, so that scans of each second take cursors along
+HISTORY_SEGMENTS_MIN: Final = 32  # so that deleting one segment removes only a small part of the history
+# with less available system memory, all spooled values are written to disk
+LOW_MEMORY_BYTES: Final = 64 << 20
+CURSOR_SAVE_MS: Final = 1500  # over a second, so that the commits of one-second scans also save the cursors
 
 
 class _NotKept:
-    """The receipt of what the disk did not take: never committed."""
+    """Receipt for a batch that could not be written to disk. It is never committed."""
 
     def is_committed(self) -> bool:
         return False
 
     def on_commit(self, callback: Callable[[], None]) -> None:
-        """Never calls back."""
+        """Ignore the callback, as the batch is never committed."""
 
 
 class Store(Part):
-    """Opens the journal; on a failed disk stops the gateway, or lets live values pass, as configured."""
+    """Owns the journal.
+
+    If the disk fails, it stops the gateway or switches to live-only delivery, as configured.
+    """
 
     def __init__(
         self,
@@ -62,7 +66,7 @@ class Store(Part):
         fail: Callable[[BaseException], None],
         live_only: Callable[[], None],
     ) -> None:
-        """`fail(error)` stops the gateway; `live_only()` says that from now on nothing is kept."""
+        """`fail(error)` stops the gateway. `live_only()` is called when values are no longer stored."""
         self.filesystem: Final = RealFileSystem()
         self._state = state
         self._lock: File | None = None
@@ -74,7 +78,7 @@ class Store(Part):
         self._has_told = False
         self._was_blocked = False
         self._told_orphans: set[tuple[str, str]] = set()  # (lane, rule)
-        self.not_kept = 0  # batches that passed live while the disk was failed
+        self.not_kept = 0  # batches delivered live without being stored, after a disk failure
         self._settings = _settings(site)
         history = site.journal.history
         spills = any(is_spilling(buffer) for buffer in buffers_of(site))
@@ -102,21 +106,24 @@ class Store(Part):
 
     @property
     def least_buffer_bytes(self) -> int:
-        """Smaller bounds than this need segments that only the next start makes."""
+        """The smallest buffer limit possible in this run.
+
+        Smaller limits need a restart, which creates smaller segments.
+        """
         return 4 * self._settings.mark_bytes
 
     @property
     def epoch(self) -> int:
-        """Of this run."""
+        """The journal epoch of this run."""
         return self.journal.epoch
 
     @property
     def is_live_only(self) -> bool:
-        """Whether values pass without being kept."""
+        """Whether values are delivered without being stored, after a disk failure."""
         return self._is_live_only_allowed and self.journal.failure is not None
 
     def open(self, layouts: Sequence[Layout]) -> None:
-        """Recover, and put the new epoch on disk. Raises `StorageError`."""
+        """Recover the journal and persist the new epoch. Raises `StorageError`."""
         self._lock_state()
         self.journal.register(layouts)
         recovery = self.journal.open()
@@ -124,7 +131,9 @@ class Store(Part):
             _log.warning("recovered", extra={"found": message})
 
     def _lock_state(self) -> None:
-        """One gateway for a state directory, also where its journal is elsewhere; no restore meanwhile."""
+        """Lock the state directory against other gateways and restores, even if the journal is stored
+        elsewhere.
+        """
         try:
             self.filesystem.make_directory(self._state)
             self._lock = self.filesystem.lock(self._state / LOCK)
@@ -132,9 +141,9 @@ class Store(Part):
             raise StorageError(f"{self._state}: cannot be used: {error.strerror or error}") from error
 
     def report_orphans(self, delivered: Container[str] = ()) -> None:
-        """Say which rules left something behind, but for those whose values are `delivered` all the same.
+        """Log a warning for each removed rule that still has a backlog, except those in `delivered`.
 
-        Call it once all cursors of the configuration are there.
+        Call this once all cursors of the configuration exist.
         """
         orphans = {
             (lane.name.lower(), cursor.name): cursor.lag_bytes
@@ -152,12 +161,14 @@ class Store(Part):
         self._told_orphans = set(orphans)
 
     def set_config(self, version: str, layouts: Sequence[Layout]) -> None:
-        """Record under this version from now on."""
+        """Register the layouts and set the configuration version for subsequent records."""
         self.journal.register(layouts)
         self.journal.set_config_version(version)
 
     def append(self, batches: Sequence[Streamed], *, lane: Priority) -> Receipt:
-        """As `Journal.append_all`; a failed disk is dealt with here, and what may stay in memory does."""
+        """Append batches like `Journal.append_all`, handling disk failures and holding spill-lane batches in
+        memory.
+        """
         if lane is Priority.SPILLED and self.spool is not None:
             return [self.spool.hold(batch, stream) for batch, stream in batches][-1]
         return self._append(batches, lane)
@@ -166,11 +177,13 @@ class Store(Part):
         return self._append(((batch, stream),), Priority.SPILLED)
 
     def commit_soon(self) -> None:
-        """Somebody waits for the disk: what waits is written now."""
+        """Commit pending records immediately, because a caller is waiting for them."""
         self.journal.flush()
 
     def flush(self) -> None:
-        """The end is near: nothing waits in memory or for the commit interval any more."""
+        """Write late spooled records and commit without waiting for the interval, in preparation for
+        shutdown.
+        """
         if self.spool is not None:
             self.spool.spill_late()
         self.journal.flush()
@@ -184,7 +197,7 @@ class Store(Part):
             return _NotKept()
 
     def waiting_lanes(self) -> list[Priority]:
-        """Those with records of this run that are not on disk yet."""
+        """Return the lanes that have uncommitted records from this run."""
         journal = self.journal
         return [
             lane
@@ -193,43 +206,43 @@ class Store(Part):
         ]
 
     def committed(self) -> Position:
-        """The last (epoch, seq) up to which everything is on disk, whatever its lane; never too high.
+        """Return the last (epoch, seq) up to which all lanes are on disk. It is never an overestimate.
 
-        Of rules that spill, what the far end acknowledged counts as if it were.
+        For rules with `durability: spill`, records acknowledged by the peer count as committed.
         """
-        found = [self.journal.committed(lane) for lane in self.waiting_lanes()]
+        positions = [self.journal.committed(lane) for lane in self.waiting_lanes()]
         if self.spool is not None and len(self.spool):
-            found.append(self.spool.low())
-        if found:
-            return min(found)
+            positions.append(self.spool.low())
+        if positions:
+            return min(positions)
         last = [self.spool.last] if self.spool is not None else []
         return max([*last, *(self.journal.committed(lane) for lane in self._lanes)])
 
     def is_blocked(self) -> bool:
-        """Whether readers must pause; a disk that is given up blocks nobody."""
+        """Return whether reading must pause. Always False in live-only mode."""
         return not self.is_live_only and self.journal.is_blocked()
 
     def maintain(self) -> None:
-        """Each second: bounds, cursors, and telling people about the disk."""
+        """Enforce limits, save cursors and log changes of the disk's state. Called once per second."""
         if self.spool is not None:
             self._spill_in_time(self.spool)
         self.journal.maintain()
         failure = self.journal.failure
         if failure is not None:
             self._failed(failure)
-            return  # that a lane takes nothing more is the failure, and was told
+            return  # blocked lanes are a result of the failure, which is already reported
         is_blocked = self.journal.is_blocked()
         if is_blocked != self._was_blocked:
             self._was_blocked = is_blocked
             if is_blocked:
-                why = (
+                reason = (
                     "the disk is full"
                     if self.journal.is_full
                     else "a buffer with full: block is at its bound"
                 )
                 _log.error(
                     "reading pauses, nothing is lost; it goes on by itself",
-                    extra={"reason": why, "directory": str(self.directory)},
+                    extra={"reason": reason, "directory": str(self.directory)},
                 )
             else:
                 _log.info("reading goes on, there is room again", extra={"directory": str(self.directory)})
@@ -248,10 +261,13 @@ class Store(Part):
                     extra={"available_bytes": available, "below_bytes": LOW_MEMORY_BYTES},
                 )
 
-    # As a part of the status
+    # Status reporting
 
     def health(self) -> ServiceHealth:
-        """Ill where nothing is written. What waits on disk is safe."""
+        """Return the journal's health, which is bad if it cannot be written.
+
+        A backlog on disk does not affect it.
+        """
         if self.journal.failure is not None:
             return ServiceHealth(reasons=(str(self.journal.failure),))
         if self.journal.is_full:
@@ -279,7 +295,7 @@ class Store(Part):
         return (journal,)
 
     def status(self) -> JournalStatus:
-        """How it is, and what it did."""
+        """Return the journal's state and statistics."""
         stats = self.journal.stats()
         state, reason = "ok", ""
         if self.journal.failure is not None:
@@ -291,7 +307,7 @@ class Store(Part):
         committed = self.committed()
         spool = self.spool
         return JournalStatus(
-            state=state,  # type: ignore[arg-type]  # one of the words above
+            state=state,  # type: ignore[arg-type]  # one of the literals assigned above
             reason=reason,
             size_bytes=sum(lane.size_bytes for lane in stats.lanes),
             limit_bytes=self.limit_bytes,
@@ -310,13 +326,13 @@ class Store(Part):
         )
 
     def levels(self) -> Iterator[Level]:
-        """What is bounded in it."""
+        """Yield the usage and limits of the journal and the spool."""
         yield from journal_levels(self.journal, self.journal.stats())
         if self.spool is not None:
             yield from self.spool.levels()
 
     def metrics(self) -> Iterable[Family]:
-        """What a failed disk did not take."""
+        """Yield the metric for batches that were not stored because of a disk failure."""
         yield Family(
             name="gateway_journal_not_kept_batches_total",
             help="Passed live while the disk was failed, kept nowhere.",
@@ -325,7 +341,7 @@ class Store(Part):
         )
 
     def close(self) -> None:
-        """Make everything durable. Raises `StorageError`."""
+        """Write all pending records to disk and close the journal. Raises `StorageError`."""
         if self.spool is not None:
             self.spool.spill()
         try:
@@ -348,7 +364,9 @@ class Store(Part):
 
 
 def _settings(site: Site) -> JournalSettings:
-    """Segments fine enough for the smallest bound: the journal keeps bounds in steps of their size."""
+    """Return journal settings whose segments are small enough for the smallest limit, as limits are enforced
+    per segment.
+    """
     usual = JournalSettings()
     bounds = [segment_bytes(site, buffer, lane) for buffer in buffers_of(site) for lane in LANES]
     journal = site.journal

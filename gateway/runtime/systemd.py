@@ -1,4 +1,6 @@
-"""What systemd is told: that we are ready, what we do, and, only while it is true, that we are alive."""
+"""Notifies systemd of readiness and status, and sends watchdog keep-alives while the
+gateway is responsive.
+"""
 
 from __future__ import annotations
 
@@ -11,15 +13,15 @@ from typing import Final
 
 _log = logging.getLogger("gateway.systemd")
 
-BEATS_MIN: Final = 4  # questions to the journal within the time that systemd allows, at least
-START_S: Final = 300.0  # as `TimeoutStartSec` of the unit
-BEAT_S: Final = 5.0  # so often at least; it is also how old the words of `systemctl status` may be
+BEATS_MIN: Final = 4  # minimum number of journal liveness checks per watchdog timeout
+START_S: Final = 300.0  # same as `TimeoutStartSec` in the unit file
+BEAT_S: Final = 5.0  # maximum heartbeat interval, and so the maximum age of the text in `systemctl status`
 
 
 def notify_systemd(message: str, *, may_wait: bool = True) -> None:
-    """sd_notify(3): one datagram to $NOTIFY_SOCKET; nothing where systemd did not ask for it.
+    """Send one datagram to $NOTIFY_SOCKET, as sd_notify(3) does. Do nothing if the variable is not set.
 
-    Where systemd is behind with reading, this waits for room, or raises `BlockingIOError`.
+    If the socket's buffer is full, this blocks, or raises `BlockingIOError` if `may_wait` is False.
     """
     address = os.environ.get("NOTIFY_SOCKET", "")
     if not address:
@@ -36,7 +38,9 @@ def _notify_at_once(message: str) -> None:
 
 
 def watchdog_s(environ: Mapping[str, str] = os.environ) -> float | None:
-    """After how many s of silence systemd ends this process; None: never (sd_watchdog_enabled(3))."""
+    """Return systemd's watchdog timeout for this process in seconds, or None if it is disabled
+    (sd_watchdog_enabled(3)).
+    """
     try:
         period_us = int(environ.get("WATCHDOG_USEC", ""))
         pid = int(environ.get("WATCHDOG_PID", str(os.getpid())))
@@ -52,10 +56,10 @@ def set_watchdog(limit_s: float | None = None) -> None:
 
 
 class Watchdog:
-    """Beats for systemd's watchdog: only a loop that runs can, and only where every writer answered.
+    """Sends keep-alives to systemd's watchdog while the event loop runs and all journal writers respond.
 
-    `ask` asks each writer of the journal for a sign of life and returns at once, `silent` names those that
-    have not answered yet. A full disk answers, and so does one that was given up with `live_only`.
+    `ask` requests a sign of life from each writer and returns immediately. `silent` returns the writers that
+    have not responded yet. Writers still respond if the disk is full or was abandoned under `live_only`.
     """
 
     def __init__(
@@ -67,17 +71,17 @@ class Watchdog:
         limit_s: float | None,
         notify: Callable[[str], None] = _notify_at_once,
     ) -> None:
-        """`limit_s` is what `watchdog_s` says; without one there is only the status line."""
+        """`limit_s` is the result of `watchdog_s`. If it is None, only the status line is sent."""
         self._ask = ask
         self._silent = silent
         self._status = status
         self._limit_s = limit_s
         self._notify = notify
         self._said = ""
-        self._missed = 0  # beats in a row
+        self._missed = 0  # consecutive missed heartbeats
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Send heartbeats until cancelled."""
         every_s = BEAT_S if self._limit_s is None else min(BEAT_S, self._limit_s / BEATS_MIN)
         self._beat(every_s)
         while True:
@@ -86,10 +90,10 @@ class Watchdog:
             self._beat(every_s)
 
     def _beat(self, every_s: float) -> None:
-        silent = self._silent()
-        if silent:
+        unresponsive = self._silent()
+        if unresponsive:
             self._missed += 1
-            facts = {"lanes": ", ".join(silent), "silent_s": round(self._missed * every_s, 1)}
+            facts = {"lanes": ", ".join(unresponsive), "silent_s": round(self._missed * every_s, 1)}
             if self._missed == 1:
                 _log.error("the journal does not answer: its disk hangs", extra=facts)
             if self._limit_s is not None and self._missed == int(self._limit_s / every_s) - 1:
@@ -97,16 +101,18 @@ class Watchdog:
         elif self._missed:
             _log.warning("the journal answers again", extra={"silent_s": round(self._missed * every_s, 1)})
             self._missed = 0
-        said = f"the journal does not answer ({', '.join(silent)})" if silent else self._status()
+        status_line = (
+            f"the journal does not answer ({', '.join(unresponsive)})" if unresponsive else self._status()
+        )
         lines = []
-        if self._limit_s is not None and not silent:
+        if self._limit_s is not None and not unresponsive:
             lines.append("WATCHDOG=1")
-        if said != self._said:
-            lines.append(f"STATUS={said}")
+        if status_line != self._said:
+            lines.append(f"STATUS={status_line}")
         if lines:
             try:
                 self._notify("\n".join(lines))
-            except BlockingIOError:  # no value waits for systemd: the next beat says it again
+            except BlockingIOError:  # never delay values for systemd; the next heartbeat retries
                 _log.debug("systemd reads nothing at the moment")
             else:
-                self._said = said
+                self._said = status_line

@@ -11,7 +11,7 @@ from gateway.core.figures import duration
 from gateway.pipeline.delivery.refused import ORPHAN_ADVICE, RefusedMessages
 from gateway.pipeline.flow.uplink import UplinkReport
 
-SILENT_NS_MAX: Final = 30_000_000_000  # it may take so long to connect, or to have something acknowledged
+SILENT_NS_MAX: Final = 30_000_000_000  # time allowed to connect or to receive an acknowledgement
 
 
 def why_silent(report: UplinkReport, silent_ns: int) -> str:
@@ -27,8 +27,8 @@ def why_silent(report: UplinkReport, silent_ns: int) -> str:
 
 def assess(report: UplinkReport, silent_ns: int, store: RefusedMessages) -> tuple[ComponentState, str]:
     """Return the state of an uplink and its reason. A short reconnection is not a finding."""
-    if silence := why_silent(report, silent_ns):
-        return (ComponentState.DEGRADED if report.is_up else ComponentState.DOWN), silence
+    if stall_reason := why_silent(report, silent_ns):
+        return (ComponentState.DEGRADED if report.is_up else ComponentState.DOWN), stall_reason
     if findings := "; ".join(
         filter(None, (_describe_refused(store), _describe_damage(store), report.restrictions))
     ):
@@ -74,12 +74,13 @@ def _describe_damage(store: RefusedMessages) -> str:
 def _describe_refused(store: RefusedMessages) -> str:
     if store.error:
         return f"refused messages cannot be stored: {store.error}"
-    refused = [topic for topic in store.topics.values() if not topic.is_open]
-    if not refused:
+    rejected_topics = [topic for topic in store.topics.values() if not topic.is_open]
+    if not rejected_topics:
         return ""
-    messages = sum(store.contents.topics.get(topic.name, (0, 0))[0] for topic in refused)
-    more = f" and {len(refused) - 1} more" if len(refused) > 1 else ""
+    messages = sum(store.contents.topics.get(topic.name, (0, 0))[0] for topic in rejected_topics)
+    more = f" and {len(rejected_topics) - 1} more" if len(rejected_topics) > 1 else ""
     return (
-        f"the topic {refused[0].text}{more} is refused: {refused[0].reason}; messages on disk: {messages},"
+        f"the topic {rejected_topics[0].text}{more} is refused: {rejected_topics[0].reason}; messages on "
+        f"disk: {messages},"
         " see `gateway uplinks refused`"
     )

@@ -1,4 +1,4 @@
-"""The uplinks of a running gateway: started, kept by a reload that changes nothing of them, stopped."""
+"""Starts and stops uplinks, and keeps unchanged ones running across reloads."""
 
 from __future__ import annotations
 
@@ -56,24 +56,24 @@ if TYPE_CHECKING:  # rarely needed
 
 _log = logging.getLogger("gateway.uplink")
 
-DRAIN_S: Final = 1.8  # at a stop: for far ends to acknowledge what is on its way
-STOP_S: Final = 1.2  # after that: for each to end
-LOOK_S: Final = 0.01  # how often that is looked at
+DRAIN_S: Final = 1.8  # time allowed at shutdown for peers to acknowledge messages in flight
+STOP_S: Final = 1.2  # stop timeout of each uplink, after draining
+LOOK_S: Final = 0.01  # polling interval while draining
 
 
 class RunningUplink(msgspec.Struct):
-    """One uplink as it runs."""
+    """A running uplink and its delivery progress."""
 
     spec: UplinkSpec
     parts: CompiledUplink
     uplink: Uplink
-    number: int = 0  # of all that were made
-    delivered: int = 0  # acknowledged when that was looked at last
-    delivered_ns: int = 0  # since when it is so many; monotonic
+    number: int = 0  # sequence number among all uplinks created in this run
+    delivered: int = 0  # number of acknowledged messages at the last check
+    delivered_ns: int = 0  # monotonic time at which the uplink last made progress or was idle
 
     @property
     def task(self) -> str:
-        """The name of its task."""
+        """The name of the uplink's supervisor task."""
         return f"uplink {self.spec.name}"
 
     def silent_ns(self, report: UplinkReport, now_ns: int) -> int:
@@ -84,12 +84,15 @@ class RunningUplink(msgspec.Struct):
 
 
 class Uplinks(FlowService[Compiled]):
-    """All of them, by name."""
+    """Manages all uplinks of a running gateway."""
 
     def __init__(
         self, ports: Ports, *, committed: Callable[[], Position], is_settled: Callable[[], bool]
     ) -> None:
-        """`committed()`: what is surely on disk. `is_settled()`: nothing more comes by itself, at a stop."""
+        """`committed()` returns the journal position known to be on disk.
+
+        `is_settled()` returns whether all commands and commits have completed during shutdown.
+        """
         clock, filesystem, state = ports.clock, ports.filesystem, ports.state
         supervisor, run_in_thread = ports.supervisor, ports.run_in_thread
         hub, deliveries = ports.host(Hub), ports.host(Deliveries)
@@ -130,10 +133,10 @@ class Uplinks(FlowService[Compiled]):
             ),
         )
 
-    # Life
+    # Life cycle
 
     async def start(self, section: Compiled) -> None:
-        """Start those that do not run yet; all send what the rules say from now on."""
+        """Start the uplinks that are not running yet, and connect all uplinks to the current rules."""
         self._site = section.site
         await self._policy.budgets.set_site(section.site)
         self._refused.kinds.update({name: spec.model.kind for name, spec in section.site.uplinks.items()})
@@ -141,67 +144,68 @@ class Uplinks(FlowService[Compiled]):
         layouts, topics = section.layouts, FeatureTopics(section.site)
         self._topic_errors = topics.errors
         for name, spec in section.site.uplinks.items():
-            one = self._running.get(name)
-            if one is None:
+            running = self._running.get(name)
+            if running is None:
                 parts = section.uplinks[name]
                 self._count += 1
                 uplink = self._made(spec, parts, topics.on(name))
-                one = self._running[name] = RunningUplink(spec, parts, uplink, self._count)
-                one.delivered_ns = self._clock.monotonic_ns()
-                one.uplink.connect(self._feed(name, layouts))
-                self._supervisor.spawn(one.task, one.uplink.run)
+                running = self._running[name] = RunningUplink(spec, parts, uplink, self._count)
+                running.delivered_ns = self._clock.monotonic_ns()
+                running.uplink.connect(self._feed(name, layouts))
+                self._supervisor.spawn(running.task, running.uplink.run)
             else:
-                one.uplink.connect(self._feed(name, layouts))
-                self._running[name] = self._running.pop(name)  # in the order of the configuration
-            self._deliveries.attach(name, one.uplink.wake)
-            self._refused.attach(name, one.uplink.wake)
-            self._policy.look(name, one.uplink.report())
+                running.uplink.connect(self._feed(name, layouts))
+                self._running[name] = self._running.pop(name)  # reinsert to keep the configuration's order
+            self._deliveries.attach(name, running.uplink.wake)
+            self._refused.attach(name, running.uplink.wake)
+            self._policy.look(name, running.uplink.report())
         self._policy.reloaded()
 
     async def release(self, section: Compiled) -> int:
-        """Stop those that are gone, or of which the configuration says something new."""
-        gone = [
+        """Stop the uplinks that the new configuration removes or changes, and return their number."""
+        changed = [
             name
-            for name, one in self._running.items()
-            if name not in section.uplinks or section.uplinks[name].made_from != one.parts.made_from
+            for name, running in self._running.items()
+            if name not in section.uplinks or section.uplinks[name].made_from != running.parts.made_from
         ]
-        for name in gone:
+        for name in changed:
             await self._supervisor.stop(self._running.pop(name).task)
             self._deliveries.detach(name)
             self._refused.by_uplink[name].detach()
         self._policy.keep(section.uplinks)
-        return len(gone)
+        return len(changed)
 
     async def reload(self, section: Compiled) -> bool:
-        """As `start`."""
+        """Apply a new configuration in the same way as `start`. Never needs a restart."""
         await self.start(section)
         return True
 
     async def stop(self) -> None:
-        """Give far ends a moment to acknowledge what is on its way, then end all at once."""
+        """Give peers a short time to acknowledge messages in flight, then stop all uplinks concurrently."""
         self._is_stopping = True
         clock_s = asyncio.get_running_loop().time
         deadline_s = clock_s() + DRAIN_S
-        while clock_s() < deadline_s and not (self._are_drained() and self._is_settled()):  # noqa: ASYNC110 - many have a say
+        # the condition depends on many components
+        while clock_s() < deadline_s and not (self._are_drained() and self._is_settled()):  # noqa: ASYNC110
             await asyncio.sleep(LOOK_S)
         await self._policy.budgets.save()
-        tasks = [one.task for one in self._running.values()]
+        tasks = [running.task for running in self._running.values()]
         await asyncio.gather(*[self._supervisor.stop(task, timeout_s=STOP_S) for task in tasks])
         for store in self._refused.by_uplink.values():
             await store.close()
 
     def connection(self, uplink: str) -> int:
-        """As `UplinkMessages.connection`."""
-        found = self._running.get(uplink)
-        report = None if found is None else found.uplink.report()
-        if found is None or report is None or not report.is_up:
+        """Return a number that identifies an uplink's current connection, or 0 if it is not connected."""
+        running = self._running.get(uplink)
+        report = None if running is None else running.uplink.report()
+        if running is None or report is None or not report.is_up:
             return 0
-        return found.number << 32 | report.connects
+        return running.number << 32 | report.connects
 
     async def publish(
         self, uplink: str, topic: bytes, payload: bytes, *, is_urgent: bool = False
     ) -> str | None:
-        """As `UplinkMessages.publish`."""
+        """Publish one message on an uplink. Implements `UplinkMessages.publish`."""
         running = self._running.get(uplink)
         if self._is_stopping or running is None or not implements(running.uplink, TakesDocuments):
             raise LinkError(f"uplink {uplink} does not run")
@@ -217,11 +221,11 @@ class Uplinks(FlowService[Compiled]):
         await intakes.intake_of(uplink).accept(payload, file_name=file_name)
 
     def _are_drained(self) -> bool:
-        """Whether every far end that is there has acknowledged all there is for it."""
-        for name, one in self._running.items():
+        """Return whether every connected peer has acknowledged all data queued for it."""
+        for name, running in self._running.items():
             boxes = [box for box in chain.from_iterable(self._deliveries.lanes_of(name)) if not box.is_paused]
-            if one.uplink.report().is_up and not (
-                one.uplink.is_idle and not any(box.window or box.is_behind for box in boxes)
+            if running.uplink.report().is_up and not (
+                running.uplink.is_idle and not any(box.window or box.is_behind for box in boxes)
             ):
                 return False
         return True
@@ -248,7 +252,8 @@ class Uplinks(FlowService[Compiled]):
             if not isinstance(uplink, Uplink):
                 raise TypeError(f"found {type(uplink).__name__}, which lacks a part of Uplink")
             return uplink if is_shipped(spec.kind) else GuardedUplink(uplink, spec)
-        except Exception as error:  # noqa: BLE001 - the fault of one must not stop the others; it is logged whole
+        # one failing uplink must not stop the others; the traceback is logged
+        except Exception as error:  # noqa: BLE001
             _log.exception("uplink cannot be made", extra={"uplink": name, "kind": spec.kind})
             return FailedUplink(f"its kind, {spec.kind}, fails: {type(error).__name__}: {error}")
 
@@ -260,8 +265,8 @@ class Uplinks(FlowService[Compiled]):
                 receive = entry.receiver(self._ports)
             except Exception as error:  # noqa: BLE001 - values must still be delivered
                 _log.exception("a feature cannot receive its topics", extra={"uplink": entry.uplink})
-                why = f"{', '.join(entry.filters)} is not subscribed to: {type(error).__name__}: {error}"
-                self._topic_errors = (*self._topic_errors, why)
+                reason = f"{', '.join(entry.filters)} is not subscribed to: {type(error).__name__}: {error}"
+                self._topic_errors = (*self._topic_errors, reason)
             else:
                 filters = list(entry.filters.items())
                 commands = BesideCommands(commands, receive, entry.topics or entry.filters, filters)
@@ -272,13 +277,15 @@ class Uplinks(FlowService[Compiled]):
         return UplinkFeed(
             lanes=deliveries.lanes_of(name),
             routes=deliveries.routes,
-            streams=[(one.stream, one.kept.rule) for one in deliveries.of(name)],
+            streams=[(delivery.stream, delivery.kept.rule) for delivery in deliveries.of(name)],
             site=self._site,
             layouts=layouts,
         )
 
     def _birth(self, name: str) -> Mapping[str, Any]:
-        """What receivers need to reconcile: what is surely on disk and surely delivered, and who we are."""
+        """Return the status data that receivers need to reconcile: the gateway's identity and its committed
+        and delivered positions.
+        """
         delivered = self._deliveries.delivered(name)
         if (oldest := self._refused.by_uplink[name].contents.oldest) is not None:
             delivered = min(delivered, (oldest[0], oldest[1] - 1))
@@ -291,28 +298,32 @@ class Uplinks(FlowService[Compiled]):
             "delivered": list(delivered),
         }
 
-    # As a part of the status
+    # Status reporting
 
     def each_second(self) -> None:
-        """For rates, and to see which of them deliver nothing."""
+        """Sample the counters to calculate rates and to detect stalled uplinks."""
         now_ns, counts = self._clock.monotonic_ns(), dict[str, int]()
-        for name, one in self._running.items():
-            report = one.uplink.report()
+        for name, running in self._running.items():
+            report = running.uplink.report()
             self._policy.look(name, report)
             counts[name] = report.acknowledged
-            one.silent_ns(report, now_ns)
+            running.silent_ns(report, now_ns)
         self._rates.sample(now_ns, counts)
         self._policy.budgets.each_second()
         for store in self._refused.by_uplink.values():
             store.each_second()
 
     def health(self) -> ServiceHealth:
-        """A warning for each that delivers nothing for long: its values wait on disk."""
+        """Return warnings about stalled uplinks, whose values are queued on disk, and about budgets and topic
+        errors.
+        """
         warnings = (*dict.fromkeys(self._silence_warnings().values()), *self._budget_warnings().values())
         return ServiceHealth(warnings=(*warnings, *self._topic_errors), names_itself=True)
 
     def components(self) -> Iterator[Component]:
-        """As `Part.components`."""
+        """Yield one health component for each uplink, including removed ones that still
+        have stored messages.
+        """
         now_ns = self._clock.monotonic_ns()
         silences, budgets = self._silence_warnings(), self._budget_warnings()
         for name, running in self._running.items():
@@ -348,9 +359,9 @@ class Uplinks(FlowService[Compiled]):
         now_ns = self._clock.monotonic_ns()
         reports = {name: running.uplink.report() for name, running in self._running.items()}
         warnings = {
-            name: f"uplink {name} {why}"
+            name: f"uplink {name} {reason}"
             for name, report in reports.items()
-            if (why := why_silent(report, self._running[name].silent_ns(report, now_ns)))
+            if (reason := why_silent(report, self._running[name].silent_ns(report, now_ns)))
         }
         if len(warnings) < len(self._running):
             return warnings
@@ -359,32 +370,32 @@ class Uplinks(FlowService[Compiled]):
         )
 
     def status(self) -> tuple[UplinkStatus, ...]:
-        """Each of them."""
-        return tuple([self._shown(name, one) for name, one in self._running.items()])
+        """Return the status of each uplink."""
+        return tuple([self._shown(name, running) for name, running in self._running.items()])
 
     def summary(self) -> str:
-        """How many are up."""
-        up = [one.uplink.report().is_up for one in self._running.values()]
+        """Return a summary of how many uplinks are up."""
+        up = [running.uplink.report().is_up for running in self._running.values()]
         return f"uplinks {sum(up)} of {len(up)} up"
 
     def levels(self) -> Iterator[Level]:
-        """What is bounded in them."""
-        for name, one in self._running.items():
-            for level in one.uplink.levels():
+        """Yield the queue depths and limits of all uplinks."""
+        for name, running in self._running.items():
+            for level in running.uplink.levels():
                 yield level.of(name)
             yield self._refused.by_uplink[name].level().of(name)
             yield from self._deliveries.levels_of(name)
 
     def metrics(self) -> Iterable[Family]:
-        """Faults of far ends."""
+        """Yield the metric for unexpected acknowledgements from brokers."""
         yield Family(
             name="gateway_uplink_stray_acknowledgements_total",
             help="Acknowledgements of nothing that was sent: the broker has a fault.",
             kind="counter",
             samples=tuple(
                 [
-                    Sample(one.uplink.report().strays, (("uplink", name),))
-                    for name, one in self._running.items()
+                    Sample(running.uplink.report().strays, (("uplink", name),))
+                    for name, running in self._running.items()
                 ]
             ),
         )
@@ -392,11 +403,11 @@ class Uplinks(FlowService[Compiled]):
     # For `/v1/uplinks`
 
     def refused_requests(self) -> RefusedRequests:
-        """As `RefusedSource.refused_requests`."""
+        """Return the handler for API requests about rejected messages."""
         return self._refused.requests()
 
     def line_list(self) -> LineList:
-        """As `LineSource.line_list`."""
+        """Return the network link state and data budget of each uplink."""
         policy = self._policy
         return LineList(
             uplinks=tuple(
@@ -412,8 +423,8 @@ class Uplinks(FlowService[Compiled]):
             )
         )
 
-    def _shown(self, name: str, one: RunningUplink) -> UplinkStatus:
-        report = one.uplink.report()
+    def _shown(self, name: str, running: RunningUplink) -> UplinkStatus:
+        report = running.uplink.report()
         cursors = self._deliveries.cursors(name)
         outboxes = list(chain.from_iterable(self._deliveries.lanes_of(name)))
         is_behind = any(outbox.is_behind for outbox in outboxes)
@@ -423,7 +434,7 @@ class Uplinks(FlowService[Compiled]):
         state, line = report.state.value, self._policy.line(name)
         return UplinkStatus(
             name=name,
-            kind=one.spec.kind,
+            kind=running.spec.kind,
             peer=report.address,
             state=state,  # type: ignore[arg-type]  # values of `LinkState`
             since=rfc3339(self._times.since_ns(name, state, self._clock.wall_ns())),
