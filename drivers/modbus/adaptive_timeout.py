@@ -1,4 +1,4 @@
-"""How long to wait for a device's answer: learned from how long it took so far."""
+"""A response timeout that adapts to the measured response times of a device."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from typing import Final
 _GAIN_SHIFT: Final = 3  # RFC 6298 §2.3: alpha 1/8, beta 1/4
 _VARIANCE_GAIN_SHIFT: Final = 2
 _VARIANCES: Final = 4  # K
-_HEADROOM_NS: Final = 5_000_000  # G: what our own loop and timers may add
+_HEADROOM_NS: Final = 5_000_000  # G: allowance for the latency of the gateway's event loop and timers
 
 
 class AdaptiveTimeout:
-    """RFC 6298's estimate between two bounds, in ns: smoothed answer time plus four times its variation.
+    """The RFC 6298 timeout estimate in ns: smoothed response time plus four times its variation.
 
-    Doubled by each silence, up to `most_ns`, which is also where it begins.
+    It starts at `most_ns`, doubles after each timeout, and stays between `least_ns` and `most_ns`.
     """
 
     __slots__ = ("_least_ns", "_most_ns", "_smoothed_ns", "_variation_ns", "timeout_ns")
@@ -26,7 +26,7 @@ class AdaptiveTimeout:
         self.timeout_ns = most_ns
 
     def answered(self, took_ns: int) -> None:
-        """One more answer, and what it took."""
+        """Update the estimate with the duration of one request."""
         if not self._smoothed_ns:
             self._smoothed_ns, self._variation_ns = max(1, took_ns), took_ns // 2
         else:
@@ -36,7 +36,7 @@ class AdaptiveTimeout:
         self._set(self._smoothed_ns + max(_HEADROOM_NS, _VARIANCES * self._variation_ns))
 
     def silent(self) -> None:
-        """No answer in the time that was given."""
+        """Double the timeout after a request has timed out."""
         self._set(2 * self.timeout_ns)
 
     def _set(self, timeout_ns: int) -> None:

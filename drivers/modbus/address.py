@@ -1,4 +1,4 @@
-"""Addresses as people write them: `hr:109` (protocol, from 0) and `40110` (Modicon, from 1)."""
+"""Parsing of Modbus addresses: `hr:109` (protocol, zero-based) and `40110` (Modicon, one-based)."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ _PROTOCOL: Final = re.compile(r"(?P<prefix>[a-z]+):(?P<offset>0x[0-9a-f]+|[0-9]+
 _EXPECTED: Final = 'a protocol address from 0 such as "hr:109", or a Modicon number from 1 such as 40110'
 _MODICON_MAX: Final = 465536
 _MODICON_LENGTHS: Final = (5, 6)  # digits
-_TEXT_MAX: Final = 40  # characters of a wrong address that an error message repeats
+_TEXT_MAX: Final = 40  # maximum characters of an invalid address quoted in an error message
 
 
 class Address(NamedTuple):
-    """One item of one table. `offset` is what goes over the wire: 0..65535."""
+    """The address of one register or bit. `offset` is the protocol address, 0..65535."""
 
     table: Table
     offset: int
@@ -46,9 +46,9 @@ class Address(NamedTuple):
 
 
 def parse(at: object) -> Address:
-    """Understand an address: a string, or an integer for Modicon numbers of the tables 1, 3 and 4.
+    """Parse an address: a string, or an integer for Modicon numbers of tables 1, 3 and 4.
 
-    Raises ValueError with what was found and what was expected, for people.
+    Raises ValueError with a user-facing "found X, expected Y" message.
     """
     if isinstance(at, bool) or not isinstance(at, int | str):
         raise ValueError(_describe_wrong_type(at))
@@ -63,7 +63,7 @@ def parse(at: object) -> Address:
 
 
 def leaves_table(first: object, last: object) -> bool:
-    """Whether two Modicon numbers, between which others lie, are in different tables."""
+    """Return whether the first and last Modicon numbers of a range are in different tables."""
     before, after = str(first), str(last)
     return before.isdigit() and len(before) in _MODICON_LENGTHS and before[0] != after[0]
 

@@ -1,4 +1,4 @@
-"""From the configuration of one link and its devices to a driver that runs them."""
+"""Build a driver from the configuration of one link and its devices."""
 
 from __future__ import annotations
 
@@ -36,24 +36,24 @@ from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 from gateway.pipeline.flow.schedule import staggered
 
-TOGETHER_NS: Final = 200_000_000  # scans of a class that would begin within this time may begin together
+TOGETHER_NS: Final = 200_000_000  # scans of one class that are due within this window may start together
 SECOND_HALF_NS: Final = (
-    1_000_000  # half of the links begin so much later; after a longer pause caches are cold
+    1_000_000  # start delay for half of the links; a longer pause would leave the caches cold
 )
 
 
 class ScanParts(msgspec.Struct, frozen=True):
-    """One scan class of one device, compiled: what to read, how often, and what it is called."""
+    """One compiled scan class of one device: its read plan, period and layout."""
 
     device: DeviceSpec
     scan: ScanClass
     layout: Layout
     plan: Plan
-    fields: tuple[field.Field, ...]  # by column
+    fields: tuple[field.Field, ...]  # indexed by column
 
 
 class LinkParts(msgspec.Struct, frozen=True):
-    """Everything of one link that needs no I/O: the layouts, the requests, what they cost, what is wrong."""
+    """A compiled link, built without I/O: layouts, requests, their cost, and configuration problems."""
 
     link: LinkSpec
     scans: tuple[ScanParts, ...]
@@ -62,16 +62,16 @@ class LinkParts(msgspec.Struct, frozen=True):
 
     @property
     def layouts(self) -> tuple[Layout, ...]:
-        """One for each device and scan class."""
+        """The layouts of the link, one per device and scan class."""
         return tuple(parts.layout for parts in self.scans)
 
     @property
     def in_flight_max(self) -> int:
-        """How many requests may be under way at once."""
+        """The maximum number of requests in flight."""
         return _link(self.link).max_in_flight or 1
 
     def costs(self) -> list[ScanCost]:
-        """One for each scan class: what one scan of all its devices costs."""
+        """Return, for each scan class, the cost of scanning all its devices once."""
         link = _link(self.link)
         classes: dict[str, list[ScanParts]] = {}
         for parts in self.scans:
@@ -79,7 +79,7 @@ class LinkParts(msgspec.Struct, frozen=True):
                 classes.setdefault(parts.scan.name, []).append(parts)
         costs = []
         for name, members in classes.items():
-            cost = _sum(planner.cost(one.plan.blocks) for one in members)
+            cost = _sum(planner.cost(member.plan.blocks) for member in members)
             costs.append(
                 ScanCost(
                     name=name,
@@ -96,12 +96,12 @@ class LinkParts(msgspec.Struct, frozen=True):
         return costs
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> ModbusDriver:
-        """As `CompiledLink.make_driver`."""
+        """Create the driver; see `CompiledLink.make_driver`."""
         return make_driver(self, sink=sink, clock=clock)
 
 
 def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[str, ScanClass]) -> LinkParts:
-    """Plan every scan of every device. Faults that only the plan shows are in `problems`."""
+    """Plan every scan of every device. Errors found during planning are returned in `problems`."""
     compiled: list[ScanParts] = []
     problems: list[Problem] = []
     plans = _Plans(_link(link))
@@ -118,21 +118,22 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
                 compiled.append(_compile_scan(plans, device, scans[name], tags))
             except ValueError as error:
                 problems.append(Problem(device.path, str(error), "values that can be read as asked for"))
-    tls, faults = open_tls(link, _link(link))
-    return LinkParts(link, tuple(compiled), (*problems, *faults), tls)
+    tls, tls_problems = open_tls(link, _link(link))
+    return LinkParts(link, tuple(compiled), (*problems, *tls_problems), tls)
 
 
 def _first_scans(name: str, link: ModbusLink, members: Sequence[ScanParts]) -> list[int]:
-    """When each device of a class begins, in ns from the start.
+    """Return the time of the first scan of each device in a scan class, in ns from the start.
 
-    Where the link takes several requests, those that would be close begin together, also with those of other
-    links: several answers at once cost little more than one. They take half of the room, for commands.
-    Links begin in two halves, by their names: else the last answer would wait for those of all others.
+    If the link allows several requests in flight, scans that are close in time start together, also with
+    those of other links, because handling several responses at once costs little more than one. They use half
+    of the in-flight limit and leave the rest for commands. Links start in two groups, chosen by name;
+    otherwise the last response would wait for those of all other links.
     """
     scan, count = members[0].scan, len(members)
-    room = link.max_in_flight // (2 * max(1, len(members[0].plan.blocks)))
-    together = min(room, TOGETHER_NS * count // scan.every_ns) if scan.spread else 1
-    is_later = together > 1 and sum(name.encode()) % 2 == 1  # numbered names take turns
+    capacity = link.max_in_flight // (2 * max(1, len(members[0].plan.blocks)))
+    together = min(capacity, TOGETHER_NS * count // scan.every_ns) if scan.spread else 1
+    is_later = together > 1 and sum(name.encode()) % 2 == 1  # consecutively numbered names alternate
     return [
         staggered(
             now_ns=SECOND_HALF_NS if is_later else 0,
@@ -146,7 +147,7 @@ def _first_scans(name: str, link: ModbusLink, members: Sequence[ScanParts]) -> l
 
 
 def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> ModbusDriver:
-    """The driver of a link; nothing is opened before `run`."""
+    """Create the driver of a link. No connection is opened before `run`."""
     link = _link(parts.link)
     devices = _Devices(link)
     decoders = _Decoders()
@@ -158,7 +159,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> ModbusDriver:
     for members in by_class.values():
         for part, first_ns in zip(members, _first_scans(parts.link.name, link, members), strict=True):
             if _is_broadcast(link, part.device):
-                continue  # nobody answers: there is nothing to read
+                continue  # broadcasts get no response, so there is nothing to read
             scan = Scan(
                 device=devices.get(part.device),
                 layout=part.layout,
@@ -191,7 +192,10 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> ModbusDriver:
 
 
 def _parallel_reads(parts: LinkParts) -> Sequence[bytes]:
-    """What to try several requests with; empty for more than one unit, or where nothing is long enough."""
+    """Return the reads used to probe for support of parallel requests.
+
+    The result is empty if the link has more than one unit or no block is long enough.
+    """
     if len({_device(part.device).unit for part in parts.scans}) != 1:
         return ()
     blocks = [block for part in parts.scans for block in part.plan.blocks if not block.table.has_bits]
@@ -215,7 +219,7 @@ def _tag(spec: TagSpec) -> ModbusTag:
 
 
 def _place(spec: TagSpec) -> tuple[int, int, int]:
-    """The order of columns: as the planner reads them, so that most scans need no sorting."""
+    """Return a tag's column sort key. It matches the planner's read order, so most scans need no sorting."""
     tag = _tag(spec)
     return (tag.at.table, tag.at.offset, tag.bit or 0)
 
@@ -224,14 +228,14 @@ def _place(spec: TagSpec) -> tuple[int, int, int]:
 
 
 class _Plans:
-    """Fields and plans of one link. Devices of one template share their tags' models, and so theirs too."""
+    """A cache of the fields and read plans of one link. Devices with the same template share entries."""
 
     def __init__(self, link: ModbusLink) -> None:
         self._link: Final = link
         self._known: Final[dict[tuple[Any, ...], tuple[tuple[field.Field, ...], Plan]]] = {}
 
     def of(self, model: ModbusDevice, tags: Sequence[TagSpec]) -> tuple[tuple[field.Field, ...], Plan]:
-        """By column. Raises ValueError where they cannot be read so."""
+        """Return the fields, by column, and the read plan. Raises ValueError if no plan is possible."""
         link = self._link
         options = planner.Options(
             max_hole=link.max_hole if model.max_hole is None else model.max_hole,
@@ -242,18 +246,22 @@ class _Plans:
             ),
         )
         models = [_tag(tag) for tag in tags]
-        key = (options, model.shift, *map(id, models))  # they live as long as what is compiled from them
-        found = self._known.get(key)
-        if found is None:
+        key = (options, model.shift, *map(id, models))  # id() is safe: the models outlive the cache entries
+        cached = self._known.get(key)
+        if cached is None:
             fields = tuple(_shifted(tag, model.shift) for tag in tags)
-            wanted = [
+            requested = [
                 planner.WantedValue(
-                    column=column, table=tag.at.table, start=one.first, count=one.extent, group=tag.atomic
+                    column=column,
+                    table=tag.at.table,
+                    start=value_field.first,
+                    count=value_field.extent,
+                    group=tag.atomic,
                 )
-                for column, (tag, one) in enumerate(zip(models, fields, strict=True))
+                for column, (tag, value_field) in enumerate(zip(models, fields, strict=True))
             ]
-            found = self._known[key] = fields, planner.make_plan(wanted, options)
-        return found
+            cached = self._known[key] = fields, planner.make_plan(requested, options)
+        return cached
 
 
 def _compile_scan(plans: _Plans, device: DeviceSpec, scan: ScanClass, tags: Sequence[TagSpec]) -> ScanParts:
@@ -268,25 +276,25 @@ def _compile_scan(plans: _Plans, device: DeviceSpec, scan: ScanClass, tags: Sequ
 
 
 def _shifted(tag: TagSpec, shift: int) -> field.Field:
-    """The tag's field where the device has it. Raises ValueError where that is no address."""
-    one = _tag(tag).field()
+    """Return the tag's field with the device's shift applied. Raises ValueError if it is out of range."""
+    value_field = _tag(tag).field()
     if not shift:
-        return one
-    if not 0 <= one.first + shift <= one.first + shift + one.extent <= ADDRESS_COUNT:
+        return value_field
+    if not 0 <= value_field.first + shift <= value_field.first + shift + value_field.extent <= ADDRESS_COUNT:
         raise ValueError(f"{tag.name} at {_tag(tag).at} shifted by {shift}, which is beyond 0 to 65535")
-    scale = one.scale
+    scale = value_field.scale
     if isinstance(scale, ScalePower):
         scale = ScalePower(scale.register + shift)
-    return msgspec.structs.replace(one, start=one.start + shift, scale=scale)
+    return msgspec.structs.replace(value_field, start=value_field.start + shift, scale=scale)
 
 
 def _is_broadcast(link: ModbusLink, device: DeviceSpec) -> bool:
-    """Whether the device stands for all slaves of a serial line (MODBUS over Serial Line V1.02 §2.2)."""
+    """Return whether the device is the serial broadcast address (MODBUS over Serial Line V1.02 §2.2)."""
     return link.transport in LINES and _device(device).unit == BROADCAST
 
 
 def _broadcast_problems(link: LinkSpec, device: DeviceSpec) -> Iterable[Problem]:
-    """All slaves of a line take a write, and none answers."""
+    """Yield a problem for each setting of a broadcast device that would need a response."""
     if not _is_broadcast(_link(link), device):
         return
     if _device(device).watch is not None:
@@ -294,14 +302,16 @@ def _broadcast_problems(link: LinkSpec, device: DeviceSpec) -> Iterable[Problem]
     for spec in device.tags.values():
         write = _tag(spec).write
         if write is None:
-            found = "a tag of unit 0, which is all slaves of the line and answers nothing"
-            yield Problem(spec.path, found, "write: for it, or a unit from 1 to 247 at its device")
+            description = "a tag of unit 0, which is all slaves of the line and answers nothing"
+            yield Problem(spec.path, description, "write: for it, or a unit from 1 to 247 at its device")
         elif write.verify == "readback":
-            found = "readback of unit 0, which answers nothing"
-            yield Problem((*spec.path, "write", "verify"), found, "verify: none")
+            description = "readback of unit 0, which answers nothing"
+            yield Problem((*spec.path, "write", "verify"), description, "verify: none")
         elif _tag(spec).bit is not None and _device(device).bit_write == "rmw":
-            found = "a bit of unit 0, whose register cannot be read first"
-            yield Problem((*spec.path, "write"), found, "bit_write: mask at the device, or a whole register")
+            description = "a bit of unit 0, whose register cannot be read first"
+            yield Problem(
+                (*spec.path, "write"), description, "bit_write: mask at the device, or a whole register"
+            )
 
 
 def _sum(costs: Iterable[planner.Cost]) -> planner.Cost:
@@ -309,36 +319,38 @@ def _sum(costs: Iterable[planner.Cost]) -> planner.Cost:
 
 
 class _Decoders:
-    """Equal blocks of equal devices share one compiled function."""
+    """A cache that lets identical blocks of identical devices share one compiled decoder."""
 
     def __init__(self) -> None:
         self._known: dict[decode.BlockKey, decode.Decoder] = {}
 
     def of(self, fields: tuple[field.Field, ...]) -> CompileDecode:
-        """What compiles the blocks of one scan."""
+        """Return a function that compiles decoders for the blocks of one scan."""
 
         def compile_decode(block: Block) -> tuple[Decode, tuple[int, ...], Lanes | None]:
-            own = tuple(fields[column] for column in block.columns)
+            block_fields = tuple(fields[column] for column in block.columns)
             decoder = decode.compile_block(
-                own, table=block.table, start=block.start, count=block.count, cache=self._known
+                block_fields, table=block.table, start=block.start, count=block.count, cache=self._known
             )
-            singles = tuple(place for place, one in enumerate(own) if _is_plain_single(one))
-            return decoder, singles, lanes_of(own, start=block.start)
+            singles = tuple(
+                position for position, value_field in enumerate(block_fields) if _is_plain_single(value_field)
+            )
+            return decoder, singles, lanes_of(block_fields, start=block.start)
 
         return compile_decode
 
 
 def decoders_of(part: ScanParts) -> CompileDecode:
-    """What compiles the blocks of one scan, outside a driver."""
+    """Return a function that compiles decoders for the blocks of one scan, for use without a driver."""
     return _Decoders().of(part.fields)
 
 
-def _is_plain_single(one: field.Field) -> bool:
-    return one.type is field.DataType.FLOAT32 and one.scale is None
+def _is_plain_single(value_field: field.Field) -> bool:
+    return value_field.type is field.DataType.FLOAT32 and value_field.scale is None
 
 
 class _Devices:
-    """One `Device` for all scan classes of a device."""
+    """A cache that provides one shared `Device` for all scan classes of a device."""
 
     def __init__(self, link: ModbusLink) -> None:
         self._link = link
@@ -346,7 +358,7 @@ class _Devices:
         self._line = SharedLine(drops_absent=True)
 
     def get(self, spec: DeviceSpec) -> Device:
-        """The device of this name."""
+        """Return the `Device` for `spec`, creating it on first use."""
         device = self._known.get(spec.name)
         if device is None:
             model = _device(spec)
@@ -379,15 +391,15 @@ def _heartbeats(devices: Iterable[DeviceSpec]) -> Iterable[Heartbeat]:
     for spec in devices:
         model = _device(spec)
         if model.heartbeat is not None:
-            beat = model.heartbeat
+            heartbeat = model.heartbeat
             yield Heartbeat(
                 device=spec.name,
                 unit=model.unit,
-                table=beat.at.table,
-                start=beat.at.offset,
-                every_ns=beat.every_ns,
-                first=beat.first,
-                last=beat.last,
+                table=heartbeat.at.table,
+                start=heartbeat.at.offset,
+                every_ns=heartbeat.every_ns,
+                first=heartbeat.first,
+                last=heartbeat.last,
             )
 
 
@@ -405,7 +417,7 @@ def _watch_problems(device: DeviceSpec) -> Iterable[Problem]:
 
 
 def _write_problems(device: DeviceSpec) -> Iterable[Problem]:
-    """What only tag and device together show."""
+    """Yield conflicts between the write settings of a tag and those of its device."""
     model = _device(device)
     for spec in device.tags.values():
         tag = _tag(spec)
@@ -413,45 +425,46 @@ def _write_problems(device: DeviceSpec) -> Iterable[Problem]:
             continue
         path = (*spec.path, "write")
         if tag.is_part and model.bit_write == "refuse":
-            found = f"write for {tag.part_text} of {tag.at}"
-            yield Problem(path, found, "bit_write: mask (FC 22) or rmw at the device, or no write")
+            description = f"write for {tag.part_text} of {tag.at}"
+            yield Problem(path, description, "bit_write: mask (FC 22) or rmw at the device, or no write")
         function = tag.write.function or model.write_function
         if tag.write.function is None and function == "single" and tag.count > 1:
-            found = f"write for {tag.count} registers of a device with write_function: single"
-            yield Problem(path, found, "function: multiple here, or no write")
+            description = f"write for {tag.count} registers of a device with write_function: single"
+            yield Problem(path, description, "function: multiple here, or no write")
 
 
 _FUNCTIONS: Final = {function.value: function for function in WriteFunction}
-_BIT_WRITES: Final = {how.value: how for how in BitWrite}
+_BIT_WRITES: Final = {mode.value: mode for mode in BitWrite}
 
 
 def write_targets(part: ScanParts) -> Iterable[tuple[tuple[str, str], WriteTarget]]:
-    """(device, tag) → how it is written, for every tag that is."""
+    """Yield ((device, tag), write target) for every writable tag."""
     model = _device(part.device)
-    for point, one in zip(part.layout.points, part.fields, strict=True):
+    for point, value_field in zip(part.layout.points, part.fields, strict=True):
         tag = _tag(part.device.tags[point.tag])
         if tag.write is None:
             continue
-        yield (point.device, point.tag), _target(model, tag, one)
+        yield (point.device, point.tag), _target(model, tag, value_field)
 
 
-def _target(model: ModbusDevice, tag: ModbusTag, one: field.Field) -> WriteTarget:
+def _target(model: ModbusDevice, tag: ModbusTag, value_field: field.Field) -> WriteTarget:
     write, table = tag.write, tag.at.table
-    assert write is not None  # only writable tags have one
+    assert write is not None  # only called for writable tags
     by_power = None
-    if isinstance(one.scale, ScalePower):
-        by_power = _by_power(model, tag, one, one.scale)
-        one = msgspec.structs.replace(one, scale=None)  # where it is, not how it is scaled
+    if isinstance(value_field.scale, ScalePower):
+        by_power = _by_power(model, tag, value_field, value_field.scale)
+        # only the location is needed here, not the scaling
+        value_field = msgspec.structs.replace(value_field, scale=None)
     low, high = tag.write_limits()
     return WriteTarget(
         unit=model.unit,
         table=table,
-        start=one.start,
-        count=one.count,
-        encode=_encoder(one, low=low, high=high),
-        decode=_single_decoder(one, table),
+        start=value_field.start,
+        count=value_field.count,
+        encode=_encoder(value_field, low=low, high=high),
+        decode=_single_decoder(value_field, table),
         function=_FUNCTIONS[write.function or model.write_function],
-        mask=encode.wire_mask(one),
+        mask=encode.wire_mask(value_field),
         bit_write=_BIT_WRITES[model.bit_write],
         verify_within_ns=write.within_ns if write.verify == "readback" else 0,
         by_power=by_power,
@@ -459,30 +472,32 @@ def _target(model: ModbusDevice, tag: ModbusTag, one: field.Field) -> WriteTarge
     )
 
 
-def _by_power(model: ModbusDevice, tag: ModbusTag, one: field.Field, scale: ScalePower) -> ByPower:
-    targets: dict[int, WriteTarget] = {}  # at most one for each power there is
+def _by_power(model: ModbusDevice, tag: ModbusTag, value_field: field.Field, scale: ScalePower) -> ByPower:
+    targets: dict[int, WriteTarget] = {}  # cache with at most one entry per power of ten
 
     def target(power: int) -> WriteTarget:
-        found = targets.get(power)
-        if found is None:
+        cached = targets.get(power)
+        if cached is None:
             line = Scale.from_factor(10.0**power)
-            found = targets[power] = _target(model, tag, msgspec.structs.replace(one, scale=line))
-        return found
+            cached = targets[power] = _target(model, tag, msgspec.structs.replace(value_field, scale=line))
+        return cached
 
-    factor = field.Field(type=field.DataType.INT16, start=scale.register, order=one.order)
+    factor = field.Field(type=field.DataType.INT16, start=scale.register, order=value_field.order)
     read = _single_decoder(factor, tag.at.table)
 
     def power(data: bytes) -> int | None:
-        found = read(data)
-        return found if isinstance(found, int) and abs(found) <= POWER_MAX else None
+        exponent = read(data)
+        return exponent if isinstance(exponent, int) and abs(exponent) <= POWER_MAX else None
 
     return ByPower(scale.register, power, target)
 
 
-def _encoder(one: field.Field, *, low: float | None, high: float | None) -> Callable[[Value], bytes]:
-    return lambda value: encode.encode(one, value, low=low, high=high)
+def _encoder(value_field: field.Field, *, low: float | None, high: float | None) -> Callable[[Value], bytes]:
+    return lambda value: encode.encode(value_field, value, low=low, high=high)
 
 
-def _single_decoder(one: field.Field, table: Table) -> Callable[[bytes], Value]:
-    decoder = decode.compile_block([one], table=table, start=one.start, count=one.count)
+def _single_decoder(value_field: field.Field, table: Table) -> Callable[[bytes], Value]:
+    decoder = decode.compile_block(
+        [value_field], table=table, start=value_field.start, count=value_field.count
+    )
     return lambda data: decoder(data)[0][0]

@@ -1,4 +1,4 @@
-"""From the configuration of one server link and what is exposed on it to a server that runs."""
+"""Build a server from the configuration of one server link and its exposed points."""
 
 from __future__ import annotations
 
@@ -43,30 +43,30 @@ _PACKAGE: Final = "edge-gateway"
 
 
 class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything of a server that needs no I/O on a wire."""
+    """A compiled server, built without network or serial I/O."""
 
     link: LinkSpec
-    made_from: tuple[object, ...]  # to see whether a new configuration changes anything of it
+    made_from: tuple[object, ...]  # compared to detect whether a new configuration changes this server
     units: dict[int, ServedUnit]
     tls: ssl.SSLContext | None
     problems: tuple[Problem, ...]
 
     def shows(self) -> str:
-        """What is exposed, in a line for people."""
+        """Return a one-line, human-readable summary of the exposed points."""
         return ", ".join(
             f"unit {unit} with {sum(map(len, served.maps.values()))} points"
             for unit, served in sorted(self.units.items())
         )
 
     def make_server(self, *, command_service: CommandService, launch: Launch, clock: Clock) -> ModbusServer:
-        """As `CompiledServer.make_server`."""
+        """Create the server; see `CompiledServer.make_server`."""
         return make_server(self, command_service=command_service, launch=launch, clock=clock)
 
 
 def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> ServerParts:
-    """Work out every register. What only shows here is in `problems`."""
+    """Compute the register maps of a server. Errors found at this stage are returned in `problems`."""
     rules = site.exposed_on(link.name)
-    places = columns_by_name(layouts)
+    columns = columns_by_name(layouts)
     problems: list[Problem] = []
     served: dict[int, list[Served]] = {}
     fills: dict[int, bool] = {}
@@ -75,14 +75,14 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
         exposure = _exposure(rule)
         problems += _unit_problems(_link(link), exposure, rule)
         fills[exposure.unit] = fills.get(exposure.unit, False) or exposure.gaps == "zero"
-        for one in rule.points:
-            if one.point.name not in places:
-                continue  # its device has a fault of its own
-            problems += _type_problems(one)
-            layout, column = places[one.point.name]
-            found = _served(one, layout, column)
-            served.setdefault(exposure.unit, []).append(found)
-            paths[found] = one
+        for exposed in rule.points:
+            if exposed.point.name not in columns:
+                continue  # its device has a configuration error that is reported separately
+            problems += _type_problems(exposed)
+            layout, column = columns[exposed.point.name]
+            served_point = _served(exposed, layout, column)
+            served.setdefault(exposure.unit, []).append(served_point)
+            paths[served_point] = exposed
     units: dict[int, ServedUnit] = {}
     for unit, of_unit in served.items():
         clash = overlap(of_unit)
@@ -91,8 +91,8 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
             found_text = f"{second.point.name} where {first.point.name} is already"
             problems.append(Problem(paths[second].path, found_text, "addresses of its own, or another unit"))
         units[unit] = _unit(site, of_unit, fills_gaps=fills[unit])
-    tls, faults = open_tls(link, _link(link), is_server=True)
-    used = {layout for of_unit in served.values() for layout in (one.layout for one in of_unit)}
+    tls, tls_problems = open_tls(link, _link(link), is_server=True)
+    used = {layout for of_unit in served.values() for layout in (entry.layout for entry in of_unit)}
     return ServerParts(
         link=link,
         made_from=(
@@ -103,16 +103,16 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
         ),
         units=units,
         tls=tls,
-        problems=(*problems, *faults),
+        problems=(*problems, *tls_problems),
     )
 
 
 def make_server(
     parts: ServerParts, *, command_service: CommandService, launch: Launch, clock: Clock
 ) -> ModbusServer:
-    """The server of a link; nothing is opened before `run`."""
+    """Create the server of a link. Nothing is opened before `run`."""
     model, name = _link(parts.link), parts.link.name
-    roles = {role: Permission(writes=what == "write") for role, what in model.roles.items()}
+    roles = {role: Permission(writes=access == "write") for role, access in model.roles.items()}
     line: Callable[[Responder], LineServerSession] | None = None
     if model.transport in LINES:
         line = _line(model, [unit for unit in parts.units if unit != BROADCAST])
@@ -167,16 +167,16 @@ def _line(model: ModbusServerLink, units: Sequence[int]) -> Callable[[Responder]
 
     def session(responder: Responder) -> LineServerSession:
         station = LineServer(responder)
-        made = LineServerSession(station, units=units, mode=mode, timing=timing, has_echo=model.echo)
+        line_session = LineServerSession(station, units=units, mode=mode, timing=timing, has_echo=model.echo)
         if mode is Mode.ASCII:
-            station.set_delimiter = made.set_delimiter
-        return made
+            station.set_delimiter = line_session.set_delimiter
+        return line_session
 
     return session
 
 
 def _identity(link: str) -> Identity:
-    """What function 43/14 answers: who made this, and by which link it is asked."""
+    """Return the device identification for function 43/14: the product, its version and the link name."""
     try:
         revision = version(_PACKAGE)
     except PackageNotFoundError:  # run from a source tree that was never installed
@@ -195,36 +195,39 @@ def _exposure(rule: ExposeRule) -> ModbusExposure:
     return rule.model
 
 
-def _exposed(one: ExposedPoint) -> ModbusExposed:
-    assert isinstance(one.model, ModbusExposed)
-    return one.model
+def _exposed(exposed: ExposedPoint) -> ModbusExposed:
+    assert isinstance(exposed.model, ModbusExposed)
+    return exposed.model
 
 
 def _unit_problems(link: ModbusServerLink, exposure: ModbusExposure, rule: ExposeRule) -> Iterable[Problem]:
     if link.transport in LINES and not BROADCAST < exposure.unit <= ADDRESS_MAX:
-        found = f"unit {exposure.unit} on a serial line"
-        yield Problem((*rule.path, "unit"), found, f"1 to {ADDRESS_MAX}")
+        description = f"unit {exposure.unit} on a serial line"
+        yield Problem((*rule.path, "unit"), description, f"1 to {ADDRESS_MAX}")
 
 
-def _type_problems(one: ExposedPoint) -> Iterable[Problem]:
-    model = _exposed(one)
-    kind, family = one.point.type, model.data_type.family
-    path, found = (*one.path, "type"), f"{one.point.name}, a {one.point.type.value}, as {model.type_name}"
+def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
+    model = _exposed(exposed)
+    kind, family = exposed.point.type, model.data_type.family
+    path, description = (
+        (*exposed.path, "type"),
+        f"{exposed.point.name}, a {exposed.point.type.value}, as {model.type_name}",
+    )
     if (kind is ValueType.BOOL) is not (family is Family.BOOL):
         expected = (
             "a coil, or a bit of a register" if kind is ValueType.BOOL else "a type for numbers or text"
         )
-        yield Problem(path, found, expected)
+        yield Problem(path, description, expected)
     elif (kind is ValueType.STRING) is not (family in {Family.STRING, Family.TIME}):
-        yield Problem(path, found, "string" if kind is ValueType.STRING else "a type for numbers")
+        yield Problem(path, description, "string" if kind is ValueType.STRING else "a type for numbers")
     elif kind is ValueType.FLOAT and model.value_type() is ValueType.INT:
-        yield Problem(path, found, "float32 or float64, or a scale that makes it whole")
+        yield Problem(path, description, "float32 or float64, or a scale that makes it whole")
 
 
-def _served(one: ExposedPoint, layout: Layout, column: int) -> Served:
-    model = _exposed(one)
+def _served(exposed: ExposedPoint, layout: Layout, column: int) -> Served:
+    model = _exposed(exposed)
     return Served(
-        point=one.point,
+        point=exposed.point,
         layout=layout,
         column=column,
         table=model.at.table,
@@ -237,18 +240,18 @@ def _served(one: ExposedPoint, layout: Layout, column: int) -> Served:
 
 
 def _unit(site: Site, served: Sequence[Served], *, fills_gaps: bool) -> ServedUnit:
-    tables = {one.table for one in served}
-    stale_ns = stale_after(site, {one.layout for one in served})
+    tables = {entry.table for entry in served}
+    stale_ns = stale_after(site, {entry.layout for entry in served})
     decoders: dict[Served, Decoder] = {
-        one: compile_block([one.field], table=one.table, start=one.start, count=one.field.count)
-        for one in served
-        if one.is_writable
+        entry: compile_block([entry.field], table=entry.table, start=entry.start, count=entry.field.count)
+        for entry in served
+        if entry.is_writable
     }
     return ServedUnit(
         {
             table: RegisterMap(
                 table,
-                [one for one in served if one.table is table],
+                [entry for entry in served if entry.table is table],
                 fills_gaps=fills_gaps,
                 stale_ns=stale_ns,
             )

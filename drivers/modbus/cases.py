@@ -1,4 +1,4 @@
-"""What maps' cases ask of this driver: registers to values, and a command to requests, as when it runs."""
+"""Support for device map test cases: decode registers and encode writes as the running driver does."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
 
 MODEL: Final = {"driver": "modbus", "host": "127.0.0.1"}
-"""A link that a site for cases can have; nothing is opened."""
+"""Link settings for the site that runs test cases. No connection is opened."""
 DEVICE: Final = {"unit": 1}
-"""What a device of it needs besides its link."""
+"""Settings that a test case device needs in addition to its link."""
 _WRITES: Final = frozenset(
     {
         FunctionCode.WRITE_SINGLE_COIL,
@@ -37,24 +37,24 @@ _WRITES: Final = frozenset(
 
 
 class Registers:
-    """What a device has, item by item. Raises ValueError, for people, for what cannot be there."""
+    """The registers and bits of a test case. Raises ValueError with a user-facing message for invalid data."""
 
-    def __init__(self, given: Mapping[str | int, Given]) -> None:
+    def __init__(self, contents: Mapping[str | int, Given]) -> None:
         self._items: dict[tuple[Table, int], int] = {}
-        for key, data in given.items():
+        for key, data in contents.items():
             address = parse(key)
             for index, item in enumerate(_items(address, data)):
-                place = (address.table, address.offset + index)
-                if place in self._items:
-                    raise ValueError(f"found {Address(*place)} twice, expected it once")
-                self._items[place] = item
+                location = (address.table, address.offset + index)
+                if location in self._items:
+                    raise ValueError(f"found {Address(*location)} twice, expected it once")
+                self._items[location] = item
 
     def has(self, table: Table, start: int, count: int) -> bool:
-        """Whether all of it is known."""
+        """Return whether every address in the range has a value."""
         return all((table, start + index) in self._items for index in range(count))
 
     def data(self, table: Table, start: int, count: int) -> bytes:
-        """As a read answer has it; zero where nothing is known."""
+        """Return the range encoded as in a read response, with zero for addresses without a value."""
         items = [self._items.get((table, start + index), 0) for index in range(count)]
         if table.has_bits:
             return pdu.pack_bits(bool(item) for item in items)
@@ -73,34 +73,43 @@ def _items(address: Address, data: Given) -> tuple[int, ...]:
     return tuple(int.from_bytes(data[at : at + 2], "big") for at in range(0, len(data), 2))
 
 
-def read_case(parts: CompiledLink, given: Mapping[str | int, Given]) -> Reading:
-    """Tag → (value, quality) of every tag all of whose registers are given. Raises ValueError, for people."""
+def read_case(parts: CompiledLink, contents: Mapping[str | int, Given]) -> Reading:
+    """Return tag → (value, quality) for every tag whose registers are all provided.
+
+    Raises ValueError with a user-facing message.
+    """
     assert isinstance(parts, LinkParts)
-    registers = Registers(given)
-    shown: Reading = {}
+    registers = Registers(contents)
+    reading: Reading = {}
     for part in parts.scans:
         for block in part.plan.blocks:
             decode, singles, _lanes = decoders_of(part)(block)
             read = BlockRead(block=block, pdu=b"", decode=decode, columns=block.columns, singles=singles)
             read.take(registers.data(block.table, block.start, block.count))
             quality = read.quality
-            for place, column in enumerate(block.columns):
-                one = part.fields[column]
-                if registers.has(block.table, one.first, one.extent):
+            for position, column in enumerate(block.columns):
+                value_field = part.fields[column]
+                if registers.has(block.table, value_field.first, value_field.extent):
                     name = part.layout.points[column].tag
-                    shown[name] = read.values[place], quality if isinstance(quality, int) else quality[place]
-    return shown
+                    reading[name] = (
+                        read.values[position],
+                        quality if isinstance(quality, int) else quality[position],
+                    )
+    return reading
 
 
 def write_case(
-    parts: CompiledLink, tag: str, value: Value, given: Mapping[str | int, Given]
+    parts: CompiledLink, tag: str, value: Value, contents: Mapping[str | int, Given]
 ) -> tuple[bytes, ...]:
-    """The requests (PDUs) that write a value to a tag. Raises ValueError, for people, for a refusal."""
+    """Return the request PDUs that write a value to a tag.
+
+    Raises ValueError with a user-facing message if the write is rejected.
+    """
     assert isinstance(parts, LinkParts)
     targets = {name: target for part in parts.scans for (_, name), target in write_targets(part)}
     if tag not in targets:
         raise ValueError(f"found no writable tag {tag}, expected one of {', '.join(targets) or 'none'}")
-    registers = Registers(given)
+    registers = Registers(contents)
     requests = requests_of(targets[tag], tag, value, registers.data)
     return tuple(request for request in requests if request[0] in _WRITES)
 
@@ -108,9 +117,9 @@ def write_case(
 def requests_of(
     target: WriteTarget, tag: str, value: Value, data_of: Callable[[Table, int, int], bytes]
 ) -> list[bytes]:
-    """All requests (PDUs) of one write without its read-back; what it reads first is in `data_of`.
+    """Return all request PDUs of one write, without the readback. `data_of` serves any preceding reads.
 
-    Raises ValueError, for people, for a refusal.
+    Raises ValueError with a user-facing message if the write is rejected.
     """
     target = msgspec.structs.replace(target, verify_within_ns=0, attempts=1)
     sent: list[bytes] = []
@@ -127,7 +136,7 @@ def requests_of(
     )
     steps = target.steps(value).execute(command, ask, lambda: None, SystemClock())
     try:
-        steps.send(None)  # nothing in it waits: `ask` answers at once and there is no read-back
+        steps.send(None)  # the coroutine never suspends: `ask` returns immediately and there is no readback
     except StopIteration as done:
         if done.value.outcome is Outcome.REJECTED:
             raise ValueError(done.value.reason) from None

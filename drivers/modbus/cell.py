@@ -1,4 +1,4 @@
-"""The expressions that make one value of one field out of what `struct` gave."""
+"""Generate the Python expressions that convert a field's raw `struct` result to its value."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from gateway.core.quality import BAD, GOOD, INVALID, OUT_OF_RANGE, UNCERTAIN, Qu
 NOT_A_VALUE: Final = BAD | INVALID
 BEYOND_RANGE: Final = UNCERTAIN | OUT_OF_RANGE
 FAR_BEYOND: Final = BAD | OUT_OF_RANGE
-_FLOAT_WHOLE_MAX: Final = 1 << 53  # every integer up to it is a float
-_NO_MOD10K: Final = 10**18  # beyond any of the type
+_FLOAT_WHOLE_MAX: Final = 1 << 53  # a float represents every integer up to this exactly
+_NO_MOD10K: Final = 10**18  # error marker, larger than any valid mod10k value
 
 
 class Fault(NamedTuple):
-    """A condition under which a value is not good, and its opposite ("" where it is checked in sum)."""
+    """A generated check: the failure condition, its negation ("" if checked via a sum), and the quality."""
 
     bad: str
     good: str
@@ -27,18 +27,21 @@ class Fault(NamedTuple):
 
 
 class Cell:
-    """Over the raw variable of one field: statements, then the value, then what may be wrong with it."""
+    """The generated code for one field: preparatory statements, the value expression and validity checks."""
 
     def __init__(self, column: int, field: Field, raw: str, *, is_reversed: bool, power: str = "") -> None:
-        """`is_reversed`: plain bytes come last byte first. `power`: the scale factor's variable."""
+        """Generate the code that decodes `field` from the variable named `raw`.
+
+        `is_reversed` means that raw bytes arrive last byte first. `power` names the scale factor's variable.
+        """
         self.column: Final = column
         self.prepare: Final[list[str]] = []
         self.faults: Final[list[Fault]] = []
-        self.finite: str = ""  # a float whose finiteness is checked together with others
-        self.names: Final[dict[str, object]] = {}  # what the expressions call
+        self.finite: str = ""  # name of a float variable whose finiteness is checked together with others
+        self.names: Final[dict[str, object]] = {}  # functions that the generated expressions call, by name
         self.value: str = raw
         if field.type.is_bcd:
-            self._sentinels(field)  # as they stand in the registers
+            self._sentinels(field)  # BCD sentinels are compared with the undecoded register contents
         self._read(field, raw, f"{raw}[::-1]" if is_reversed else raw, "little" if is_reversed else "big")
         if not field.type.is_bcd:
             self._sentinels(field)
@@ -63,15 +66,15 @@ class Cell:
 
     @property
     def is_checked(self) -> bool:
-        """Whether anything can be wrong."""
+        """Whether the value has any validity checks."""
         return bool(self.faults)
 
     @property
     def checks_finite_only(self) -> bool:
-        """Whether being a number is all that is asked of it."""
+        """Whether the only check is that the value is finite."""
         return bool(self.finite) and len(self.faults) == 1
 
-    # How it is read
+    # Reading
 
     def _read(self, field: Field, raw: str, straight: str, endian: str) -> None:
         kind = field.type
@@ -138,12 +141,12 @@ class Cell:
         self.prepare.append(f"{name} = {expression}")
         self.value = name
 
-    # How it is scaled
+    # Scaling
 
     def _by_line(self, scale: Scale, *, is_float: bool) -> None:
         numerator, shift, denominator = scale.numerator, scale.shift, scale.denominator
         if is_float and max(abs(numerator), abs(shift), denominator) > _FLOAT_WHOLE_MAX:
-            # As floats the three would lose digits, or overflow on the way.
+            # As floats, these three integers would lose precision or overflow in intermediate results.
             parts = (float(Fraction(numerator, denominator)), float(Fraction(shift, denominator)), 1.0)
         else:
             parts = (numerator, shift, denominator)
@@ -165,19 +168,19 @@ class Cell:
         self._assign("v", f"{name}({self.value})")
 
     def _limit(self, field: Field) -> None:
-        for limit, bad, good, what in (
+        for limit, bad, good, rule in (
             (field.low, "<", ">=", field.below),
             (field.high, ">", "<=", field.above),
         ):
-            if limit is not None and what is not OutOfRangeRule.GOOD:
-                quality = FAR_BEYOND if what is OutOfRangeRule.BAD else BEYOND_RANGE
+            if limit is not None and rule is not OutOfRangeRule.GOOD:
+                quality = FAR_BEYOND if rule is OutOfRangeRule.BAD else BEYOND_RANGE
                 self._check(f"{self.value} {bad} {limit!r}", f"{self.value} {good} {limit!r}", quality)
 
 
 def checked(cells: list[Cell], result: str) -> list[str]:
-    """All good in one condition, else one by one."""
+    """Return source lines that test all cells in one condition and fall back to individual checks."""
     lines = [line for cell in cells for line in cell.prepare]
-    conditions = [fault.good for cell in cells for fault in cell.faults if fault.good]
+    conditions = [check.good for cell in cells for check in cell.faults if check.good]
     floats = [cell.finite for cell in cells if cell.finite]
     if floats:
         conditions.append(f"finite({' + '.join(floats)})")
@@ -187,7 +190,7 @@ def checked(cells: list[Cell], result: str) -> list[str]:
 
 
 def one_by_one(cells: list[Cell]) -> list[str]:
-    """Each value with a quality of its own."""
+    """Return source lines that compute a separate quality for each value."""
     lines: list[str] = []
     values: list[str] = []
     qualities: list[str] = []
@@ -198,34 +201,37 @@ def one_by_one(cells: list[Cell]) -> list[str]:
             continue
         value, quality = f"x{cell.column}", f"q{cell.column}"
         lines.append(f"{value}, {quality} = {cell.value}, {GOOD}")
-        for number, fault in enumerate(cell.faults):
-            outcome = f"{value}, {quality} = None, {fault.quality}"
-            if not fault.quality & BAD:
-                outcome = f"{quality} = {fault.quality}"
-            lines += [f"{'elif' if number else 'if'} {fault.bad}:", f"    {outcome}"]
+        for number, check in enumerate(cell.faults):
+            outcome = f"{value}, {quality} = None, {check.quality}"
+            if not check.quality & BAD:
+                outcome = f"{quality} = {check.quality}"
+            lines += [f"{'elif' if number else 'if'} {check.bad}:", f"    {outcome}"]
         values.append(value)
         qualities.append(quality)
-    # A sum of good floats can overflow: then all turn out good here.
+    # The sum of finite floats can overflow; in that case all individual checks pass.
     lines.append(f"qualities = {tuple_text(qualities)}")
     return [*lines, f"return {tuple_text(values)}, qualities if any(qualities) else {GOOD}"]
 
 
 def tuple_text(items: list[str]) -> str:
-    """As source."""
+    """Return the Python source of a tuple of `items`."""
     return f"({', '.join(items)}{',' if len(items) == 1 else ''})"
 
 
 def _bcd(raw: int) -> int:
-    """The number whose decimal digits are the nibbles, or -1."""
+    """Decode a BCD number. Return -1 if a nibble is not a decimal digit."""
     digits = f"{raw:x}"
     return int(digits) if digits.isdecimal() else -1
 
 
 def _mod10k(data: bytes) -> int:
-    """Registers of four decimal digits each, all of one sign, most significant first; else _NO_MOD10K."""
+    """Decode registers of four decimal digits each, most significant first.
+
+    Return `_NO_MOD10K` if a register is out of range or the signs differ.
+    """
     number, is_negative, is_positive = 0, False, False
-    for place in range(0, len(data), 2):
-        part = int.from_bytes(data[place : place + 2], "big", signed=True)
+    for offset in range(0, len(data), 2):
+        part = int.from_bytes(data[offset : offset + 2], "big", signed=True)
         is_negative |= part < 0
         is_positive |= part > 0
         if not -10_000 < part < 10_000 or (is_negative and is_positive):

@@ -1,4 +1,4 @@
-"""What users write of a value in Modbus: where it is, how it is coded and scaled."""
+"""The configuration model of a Modbus value: address, encoding and scaling."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ from gateway.core.point import ValueType
 STRING_LENGTH_MAX: Final = 2 * STRING_REGISTERS_MAX  # characters
 _DATA_TYPES: Final = {kind.value: kind for kind in DataType}
 TYPES: Final = tuple(_DATA_TYPES)
-# By what users write: `Half("low")` takes five times as long, and there may be a hundred thousand tags.
-_HALVES: Final = {one.value: one for one in Half}
-_CHARSETS: Final = {one.value: one for one in Charset}
-_PADDINGS: Final = {one.value: one for one in Padding}
+# Lookup by configured name: `Half("low")` is five times slower, and there may be 100,000 tags.
+_HALVES: Final = {member.value: member for member in Half}
+_CHARSETS: Final = {member.value: member for member in Charset}
+_PADDINGS: Final = {member.value: member for member in Padding}
 TypeName = Literal[
     "bool", "int8", "uint8", "int16", "uint16", "int24", "uint24", "int32", "uint32", "int48", "uint48",
     "int64", "uint64", "float16", "float32", "float64", "bcd16", "bcd32", "bcd64", "mod10k32", "mod10k48",
@@ -109,7 +109,7 @@ def _sentinel(value: object) -> int | float | str:
 
 
 def _sentinels(kind: DataType) -> tuple[float, ...]:
-    """What SunSpec devices show of a point that they do not have; of floats that is NaN, bad anyway."""
+    """Return the SunSpec "not implemented" values of a type. Floats use NaN, which is bad anyway."""
     return (NOT_IMPLEMENTED[kind],) if kind in NOT_IMPLEMENTED else ()
 
 
@@ -179,7 +179,7 @@ BitsField = Annotated[tuple[int, int], PlainValidator(_bits), WithJsonSchema(_BI
 
 
 class Coding(Model):
-    """Where a value is in a Modbus table, and how it is coded there."""
+    """The address of a value in a Modbus table, and its encoding."""
 
     at: At = Field(description="40101 or 400101 (Modicon, from 1), or hr:100, ir:, co:, di: (from 0).")
     type: TypeName | None = Field(
@@ -225,22 +225,22 @@ class Coding(Model):
 
     @classmethod
     def array_fault(cls, first: object, last: object) -> tuple[str, str] | None:
-        """Numbers that run into another table, which is their first digit."""
+        """Report an array whose Modicon numbers cross into another table (the first digit changes)."""
         return ("in another table", "hr:, ir:, co:, di:") if leaves_table(first, last) else None
 
     @property
     def type_name(self) -> str:
-        """`type`, or bool where the address or `bit` leave no choice."""
+        """The configured `type`, or bool if the address or `bit` implies it."""
         return self.type or "bool"
 
     @property
     def data_type(self) -> DataType:
-        """`type_name` in the codec's words."""
+        """The `DataType` that corresponds to `type_name`."""
         return _DATA_TYPES[self.type_name]
 
     @property
     def count(self) -> int:
-        """Registers that the value takes, or coils or discrete inputs."""
+        """The number of registers, coils or discrete inputs that the value occupies."""
         if self.data_type is DataType.STRING:
             length = self.length or 1
             return length if self.encoding == "utf-16" else (length + 1) // 2
@@ -251,12 +251,12 @@ class Coding(Model):
 
     @property
     def is_part(self) -> bool:
-        """Whether it is only a part of its register: a bit, some bits, or a byte."""
+        """Whether the value occupies only part of a register: a bit, a bit range or a byte."""
         return self.bit is not None or self.bits is not None or self.type_name in {"int8", "uint8"}
 
     @property
     def part_text(self) -> str:
-        """That part in words."""
+        """A description of the part of the register that the value occupies, such as "bit 3"."""
         if self.bit is not None:
             return f"bit {self.bit}"
         return (
@@ -277,7 +277,7 @@ class Coding(Model):
         return ValueType.INT if is_whole else ValueType.FLOAT
 
     def field(self) -> ValueField:
-        """It in the codec's words. Raises ValueError where they contradict each other."""
+        """Convert the settings to a codec field. Raises ValueError if they contradict each other."""
         kind = self.data_type
         low, high, below, above = self.limits()
         is_sunspec = SUNSPEC in self.invalid
@@ -293,8 +293,8 @@ class Coding(Model):
             scale=self._scale(),
             invalid=tuple(
                 number
-                for given in self.invalid
-                for number in (_sentinels(kind) if isinstance(given, str) else (given,))
+                for sentinel in self.invalid
+                for number in (_sentinels(kind) if isinstance(sentinel, str) else (sentinel,))
             ),
             empty_is_invalid=is_sunspec and kind is DataType.STRING,
             low=low,
@@ -306,12 +306,12 @@ class Coding(Model):
         )
 
     def limits(self) -> tuple[float | None, float | None, OutOfRangeRule, OutOfRangeRule]:
-        """The range in engineering units, and what is below and above it."""
+        """Return the low and high limits in engineering units, and the rules for values below and above."""
         return None, None, OutOfRangeRule.UNCERTAIN, OutOfRangeRule.UNCERTAIN
 
     @property
     def is_written(self) -> bool:
-        """Whether values are written there too."""
+        """Whether the value is also written to this address."""
         return False
 
     def _scale(self) -> AnyScale | None:
@@ -375,8 +375,8 @@ class Coding(Model):
         if self.type_name == "string" and self.length is None:
             yield Problem(("length",), "no 'length'", "length: the number of characters")
         if self.type_name == "bits" and not 1 <= (self.length or 0) <= BITS_MAX:
-            found = "no 'length'" if self.length is None else f"{self.length} bits"
-            yield Problem(("length",), found, f"length: how many bits, 1 to {BITS_MAX}")
+            description = "no 'length'" if self.length is None else f"{self.length} bits"
+            yield Problem(("length",), description, f"length: how many bits, 1 to {BITS_MAX}")
         if self.length is not None and self.type_name not in {"string", "bits"}:
             yield Problem(("length",), f"length of a {self.type_name}", "type string or bits, or no length")
         if self.byte is not None and self.type_name not in {"int8", "uint8"}:
@@ -401,7 +401,7 @@ class Coding(Model):
         for position, value in enumerate(self.invalid):
             if isinstance(value, str):
                 if kind not in NOT_IMPLEMENTED and not kind.is_float:
-                    listed = one_of([one.value for one in NOT_IMPLEMENTED])
+                    listed = one_of([member.value for member in NOT_IMPLEMENTED])
                     expected = f"{listed}, a float or a string; or the values themselves"
                     yield Problem(("invalid", position), f"sunspec for a {self.type_name}", expected)
                 continue

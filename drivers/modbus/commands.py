@@ -1,4 +1,4 @@
-"""Commands for the devices of one link: each is a few requests that go out before any read."""
+"""Command execution for the devices of one link. A command's requests are sent before any queued read."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from gateway.core.point import Value
 
 
 class Commands:
-    """A `CommandTarget`, `JudgingTarget` and `RoundingTarget`."""
+    """Executes the write commands of a link as a `CommandTarget`, `JudgingTarget` and `RoundingTarget`."""
 
     def __init__(
         self,
@@ -29,22 +29,23 @@ class Commands:
         clock: Clock,
         offline_reason: Callable[[str], str],
     ) -> None:
-        """`targets`: by device and tag."""
+        """`targets` maps (device, tag) to the write target."""
         self._link: Final = link
         self._targets: Final = dict(targets)
         self._queue: Final = queue
         self._endpoint: Final = endpoint
         self._clock: Final = clock
         self._offline_reason: Final = offline_reason
-        self._judged: tuple[Command, Steps] | None = None  # the one asked about last: it comes next
-        self._turns: Final = {  # where a register is read, changed and written, nothing may write in between
-            one.unit: asyncio.Lock()
-            for one in self._targets.values()
-            if one.bit_write is BitWrite.READ_MODIFY_WRITE
+        # the last validated command, which is executed next
+        self._judged: tuple[Command, Steps] | None = None
+        self._turns: Final = {  # per-unit locks that keep other writes out of a read-modify-write
+            target.unit: asyncio.Lock()
+            for target in self._targets.values()
+            if target.bit_write is BitWrite.READ_MODIFY_WRITE
         }
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
-        """Write one value, and read it back where that is asked for. The result is final."""
+        """Write one value and read it back if so configured. The result is final."""
         target = self._targets.get((command.device, command.tag))
         if target is None:
             reason = f"{command.target} cannot be written"
@@ -55,15 +56,15 @@ class Commands:
         if not self._queue.urgent.has_room():
             reason = f"{URGENT_MAX} requests wait on link {self._link} already"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.CROWDED)
-        judged, self._judged = self._judged, None
+        validated, self._judged = self._judged, None
         try:
-            steps = judged[1] if judged and judged[0] is command else target.steps(command.value)
+            steps = validated[1] if validated and validated[0] is command else target.steps(command.value)
         except ValueError as error:
             return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.VALUE)
         return await steps.execute(command, self._ask, on_sent, self._clock, self._turns.get(target.unit))
 
     def value_objection(self, command: Command) -> str:
-        """Why its register has no room for the value; empty where it has."""
+        """Return the reason why the value does not fit its register, or "" if it fits."""
         target = self._targets.get((command.device, command.tag))
         if target is None:
             return ""
@@ -74,14 +75,17 @@ class Commands:
         return ""
 
     def written_value(self, device: str, tag: str, value: Value) -> Value:
-        """As `RoundingTarget.written_value`. A scale factor in the device is only read before a write."""
+        """Return the value after rounding by the encoding; see `RoundingTarget.written_value`.
+
+        Return None if the scale factor is stored in the device, because it is only read just before a write.
+        """
         target = self._targets.get((device, tag))
         return None if target is None or target.by_power is not None else target.decode(target.encode(value))
 
     async def _ask(self, step: Step) -> Reply:
         if self._queue.link is Link.LOST:
             return Lost(None, was_sent=False)
-        answer = self._queue.urgent.add(step.unit, step.pdu, step.deadline_ns)
+        reply = self._queue.urgent.add(step.unit, step.pdu, step.deadline_ns)
         self._queue.fill(self._clock.monotonic_ns())
         self._endpoint.flush()
-        return await answer
+        return await reply

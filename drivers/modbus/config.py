@@ -1,4 +1,4 @@
-"""What users write for Modbus devices; links are in `link`, tags in `tag`."""
+"""Configuration models for Modbus devices. See `link` for links and `tag` for tags."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from gateway.core.errors import Problem
 
 
 class Span(NamedTuple):
-    """Addresses of one table, both ends included."""
+    """An inclusive range of addresses in one table."""
 
     table: Table
     first: int
@@ -30,7 +30,7 @@ class Span(NamedTuple):
 
 
 def read_span(value: object) -> Span:
-    """`hr:100-110`, `40101-40111` or one address; raises a fault, or ValueError."""
+    """Parse `hr:100-110`, `40101-40111` or a single address. Raises a validation error or ValueError."""
     expected = "a range such as hr:100-110 or 40101-40111, or one address"
     if isinstance(value, Span):
         return value
@@ -81,13 +81,13 @@ class Beat(Model):
 
 
 class ModbusDevice(Device):
-    """One unit behind a link."""
+    """A Modbus device: one unit on a link."""
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.heartbeat is not None:
-            for one in self.heartbeat.problems():
-                yield Problem(("heartbeat", *one.path), one.found, one.expected)
+            for problem in self.heartbeat.problems():
+                yield Problem(("heartbeat", *problem.path), problem.found, problem.expected)
 
     unit: int = Field(ge=0, le=255, description="Unit identifier, 0 to 255; many TCP servers take 1 or 255.")
     shift: int = Field(

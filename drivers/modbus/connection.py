@@ -1,7 +1,8 @@
-"""What a link's connections did so far, and what follows: when to open the next one, when to replace one.
+"""The connection history of a link, used to decide when to reconnect and when to replace a connection.
 
-Devices close connections that are idle, after each answer, or after some time: that is no fault, as long as
-the next one is answered. And a connection may be mute for ever while a new one would be answered at once.
+Devices may close a connection when it is idle, after each response, or after some time. That is not an error
+as long as the next connection works. A connection may also stay unresponsive forever although a new one would
+work immediately.
 """
 
 from __future__ import annotations
@@ -13,64 +14,65 @@ from drivers.modbus.wire.client import Counters
 from gateway.aio.endpoint import Reopen
 from gateway.aio.pump import Traffic
 
-SILENCES: Final = 2  # waits in vain, one after the other, that make a connection suspect
-PATIENT_NS: Final = (
-    2_000_000_000  # pause on a new connection where the one before was mute from the beginning
-)
+SILENCES: Final = 2  # consecutive timeouts after which a connection is suspect
+PATIENT_NS: Final = 2_000_000_000  # delay after connecting if the previous connection never received any data
 
 
 class Silence(enum.Enum):
-    """What nobody answering says."""
+    """The likely cause of a timeout."""
 
-    OF_DEVICE = "of device"  # or nothing yet
-    DOUBTFUL = "doubtful"  # of one device, or of all: another one should be asked
+    OF_DEVICE = "of device"  # the device is unresponsive, or the cause is not known yet
+    DOUBTFUL = "doubtful"  # either the device or the connection: query another device to find out
     OF_CONNECTION = "of connection"
 
 
 class ConnectionHistory:
-    """One link's. `traffic` is the endpoint's, `counters` are the session's, both over all connections."""
+    """The history of one link's connections.
+
+    `traffic` belongs to the endpoint and `counters` to the session. Both accumulate over all connections.
+    """
 
     def __init__(self, traffic: Traffic, counters: Counters) -> None:
-        self.is_mute = False  # we gave the last one up, as nothing was answered on it
-        self.is_renewed = False  # we gave it up for another reason
+        self.is_mute = False  # the gateway closed the last connection because it was unresponsive
+        self.is_renewed = False  # the gateway closed the last connection for another reason
         self._traffic: Final = traffic
         self._counters: Final = counters
-        self._first_request = 0  # on this connection
-        self._answers = (0, -1)  # on the last one and the one before that the peer closed
-        self._at_open = (0, 0, 0)  # bytes received and sent, protocol errors
-        self._heard_bytes = 0  # received when the last silence was counted
+        self._first_request = 0  # request count when this connection was opened
+        self._answers = (0, -1)  # response counts of the last two connections that the peer closed
+        self._at_open = (0, 0, 0)  # bytes received, bytes sent and protocol errors at connect time
+        self._heard_bytes = 0  # bytes received when the last timeout was counted
         self._silences = 0
-        self._silent_ns = -1  # when the last one was noticed
+        self._silent_ns = -1  # time of the last counted timeout
         self._was_heard = False
-        self._unanswered = 0  # connections in a row that were closed instead of an answer
-        self._is_closed_idle = False  # whether the peer closes connections on which nothing is asked
-        self.is_patient = False  # whether it was paused on this one, see `PATIENT_NS`
-        self.follows_mute = False  # the one before was given up, as nothing was answered on it
+        self._unanswered = 0  # consecutive connections that the peer closed without responding
+        self._is_closed_idle = False  # whether the peer closes idle connections
+        self.is_patient = False  # whether this connection started with the `PATIENT_NS` delay
+        self.follows_mute = False  # the previous connection was dropped as unresponsive
 
     @property
     def is_ours(self) -> bool:
-        """Whether it was not the peer who closed the last one."""
+        """Whether the gateway, not the peer, closed the last connection."""
         return self.is_mute or self.is_renewed
 
     @property
     def has_heard(self) -> bool:
-        """Whether anything came on this connection."""
+        """Whether any data was received on this connection."""
         return self._traffic.bytes_received != self._at_open[0]
 
     @property
     def is_unanswered(self) -> bool:
-        """Whether peers close their connections instead of an answer."""
+        """Whether the peer has been closing connections without responding."""
         return self._unanswered > 0
 
     def has_begun_to_answer(self) -> bool:
-        """Whether something came for the first time on this connection since this was asked last."""
-        was_heard, self._was_heard = self._was_heard, self.has_heard
-        return self._was_heard and not was_heard
+        """Return whether this connection received its first data since the previous call."""
+        had_received, self._was_heard = self._was_heard, self.has_heard
+        return self._was_heard and not had_received
 
     def opened(self) -> int:
-        """There is a new connection. How long to wait at least before anything is asked on it, in ns.
+        """Record a new connection and return the minimum delay before its first request, in ns.
 
-        Some devices are mute for as long as a connection lives on which they are asked too soon.
+        Some devices never respond on a connection if its first request arrives too early.
         """
         traffic = self._traffic
         self.is_patient = self.is_mute and not self.has_heard
@@ -84,14 +86,15 @@ class ConnectionHistory:
 
     @property
     def is_near_end(self) -> bool:
-        """Whether the peer closed the last ones behind as many answers as there were on this one."""
+        """Whether this connection has reached the request count after which the peer closed the last two."""
         last, before = self._answers
         return 0 < last == before and self._counters.requests - self._first_request >= last
 
     def closed(self, *, in_flight: int, is_busy: bool) -> Reopen | None:
-        """It is gone. When to open the next one; None where that is a fault.
+        """Record a closed connection. Return when to reconnect, or None if the close counts as an error.
 
-        `in_flight`: requests without an answer. `is_busy`: there are some, or others wait.
+        `in_flight` is the number of unanswered requests. `is_busy` is true if requests are in flight or
+        queued.
         """
         received, sent, errors = self._at_open
         if self._traffic.protocol_errors != errors:
@@ -105,26 +108,26 @@ class ConnectionHistory:
         if self._traffic.bytes_sent == sent and not is_busy:
             self._is_closed_idle = True
             return Reopen.ON_DEMAND
-        self._unanswered += 1  # once may be chance: it was closed for being idle when we asked
+        self._unanswered += 1  # once may be a coincidence: an idle close that crossed with a request
         return Reopen.AT_ONCE if self._unanswered == 1 else None
 
     def silent(
         self, *, sent_ns: int, now_ns: int, is_witness: bool, has_witness: bool, devices: int
     ) -> Silence:
-        """Nobody answered what was sent at `sent_ns`.
+        """Record a timeout of the request sent at `sent_ns` and return its likely cause.
 
-        `is_witness`: it was asked only to learn whether anything is answered. `has_witness`: there is another
-        device that could be asked for that. `devices`: how many may answer.
+        `is_witness` is true if the request only probed the connection. `has_witness` is true if another
+        device is available for such a probe. `devices` is the number of devices that may respond.
         """
         received = self._traffic.bytes_received
         if received != self._heard_bytes:
             self._heard_bytes = received
             self._silences = 0
         if sent_ns < self._silent_ns and not is_witness:
-            return Silence.OF_DEVICE  # in flight together: one silence
+            return Silence.OF_DEVICE  # requests that were in flight together count as one timeout
         self._silent_ns = now_ns
         self._silences += 1
-        # Where nothing was ever answered each of them has a try first.
+        # If nothing has been received on this connection, try every device first.
         if self._silences < (SILENCES if self.has_heard else max(SILENCES, devices)):
             return Silence.OF_DEVICE
         return Silence.DOUBTFUL if has_witness and not is_witness else Silence.OF_CONNECTION

@@ -1,4 +1,4 @@
-"""Whether a connection is worth keeping: it may be mute, or end behind a number of answers."""
+"""Handling of connections that become unresponsive or are closed after a number of responses."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _log = logging.getLogger("drivers.modbus")
 
 
 class ConnectionWatch:
-    """Of one link over a network."""
+    """Monitors the connection of one network link and replaces it when necessary."""
 
     def __init__(
         self,
@@ -40,18 +40,18 @@ class ConnectionWatch:
         self._scanning: Final = scanning
         self._units: Final = units
         self._clock: Final = clock
-        self._is_pause_told = False  # that one would help
+        self._is_pause_told = False  # whether the pause_after_connect hint has been logged
 
     def look(self, now_ns: int) -> None:
-        """With each turn of the schedule."""
+        """Check whether the connection has started to respond. Called on each scheduler iteration."""
         if self._connections.has_begun_to_answer():
             self._try_all(now_ns)
 
     def ask_again(self, events: list[Event]) -> list[Event]:
-        """The connection was closed under these requests: what is harmless is asked again on the next one.
+        """Requeue the requests lost with a closed connection that are safe to retry; return the other events.
 
-        The oldest of them may be why: a gateway may close its connection where a unit does not answer. The
-        first time it is taken for chance. What remains is returned.
+        The oldest request may have caused the close: a Modbus gateway may disconnect when a unit does not
+        respond. The first occurrence is treated as a coincidence.
         """
         now_ns = self._clock.monotonic_ns()
         is_oldest = not self._connections.is_ours
@@ -82,7 +82,7 @@ class ConnectionWatch:
         return others
 
     def hear_nothing(self, job: object) -> None:
-        """A wait was in vain: is it the device, or is nothing answered on this connection any more?"""
+        """Handle a timeout: determine whether the device or the whole connection is unresponsive."""
         if self._queue.link is not Link.UP or isinstance(job, IdentityInquiry):
             return
         if isinstance(job, ReadJob):
@@ -93,29 +93,32 @@ class ConnectionWatch:
             assert isinstance(job, Device)
             unit, sent_ns = job.unit, 0
         witness = self._other_device(unit)
-        silence = self._connections.silent(
+        cause = self._connections.silent(
             sent_ns=sent_ns,
             now_ns=self._clock.monotonic_ns(),
             is_witness=isinstance(job, Device),
             has_witness=witness is not None,
             devices=sum(not device.health.is_demoted for device in self._units.values()),
         )
-        if silence is Silence.DOUBTFUL:
+        if cause is Silence.DOUBTFUL:
             self._queue.witness = witness
-        elif silence is Silence.OF_DEVICE and isinstance(job, Request) and not self._queue:
-            # No scan may be due for hours: the next command should not be the one that finds out.
-            anybody = next((one for one in self._units.values() if one.is_expected), None)
-            self._queue.witness = witness or anybody
-        elif silence is Silence.OF_CONNECTION:
+        elif cause is Silence.OF_DEVICE and isinstance(job, Request) and not self._queue:
+            # The next scan may be hours away. Probe now, so that the next command does not hit a dead
+            # connection.
+            fallback = next((device for device in self._units.values() if device.is_expected), None)
+            self._queue.witness = witness or fallback
+        elif cause is Silence.OF_CONNECTION:
             self._replace()
 
     def is_all_silent(self) -> bool:
-        """Whether a connection went mute, and nothing was answered on the next one either."""
+        """Return whether the previous connection was unresponsive and this one has received nothing either."""
         return self._connections.follows_mute and not self._connections.has_heard
 
     def _other_device(self, unit: int) -> Device | None:
-        """One that answers, if anything is answered at all."""
-        return next((one for one in self._units.values() if one.unit != unit and one.is_expected), None)
+        """Return a device with another unit ID that should respond if the connection works, or None."""
+        return next(
+            (device for device in self._units.values() if device.unit != unit and device.is_expected), None
+        )
 
     def _replace(self) -> None:
         if self._connections.has_heard:
@@ -124,7 +127,7 @@ class ConnectionWatch:
                 extra={"link": self._link, "address": self._endpoint.address},
             )
         self._connections.is_mute = True
-        self._queue.link = Link.BETWEEN  # nothing more is sent on it
+        self._queue.link = Link.BETWEEN  # stop sending on this connection
         self._endpoint.drop("nothing was answered any more")
 
     def renew(self, reason: str) -> None:
@@ -133,7 +136,7 @@ class ConnectionWatch:
         self._endpoint.drop(reason)
 
     def _try_all(self, now_ns: int) -> None:
-        """Something came on this connection. Where nobody had answered before, all devices are asked now."""
+        """Handle the first data on a connection: if no device was responding before, poll them all now."""
         devices = self._units.values()
         if self._connections.is_patient and not self._is_pause_told:
             self._is_pause_told = True

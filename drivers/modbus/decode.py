@@ -1,8 +1,8 @@
-"""Registers and bits to engineering values.
+"""Decoding of registers and bits to engineering values.
 
-A block is decoded by one function made for it: `struct` once for each byte view, checks only where declared.
-A view is the block as it came, or with the bytes of each word swapped; read big- or little-endian that gives
-all four orders: ABCD raw/big, DCBA raw/little, BADC swapped/big, CDAB swapped/little.
+Each block is decoded by a generated function that calls `struct` once per byte view and runs only the
+configured checks. A view is the block as received, or with the bytes of each word swapped. Reading these big-
+or little-endian gives all four orders: ABCD raw/big, DCBA raw/little, BADC swapped/big, CDAB swapped/little.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from gateway.core.point import Value
 from gateway.core.quality import Quality
 
 Decoder: TypeAlias = Callable[[bytes], tuple[tuple[Value, ...], Quality | tuple[Quality, ...]]]
-"""Data of a block (after the byte count) → values in the order of the fields, and 0 or a quality for each.
+"""A function from block data (after the byte count) to values in field order, and 0 or per-value qualities.
 
-Raises ValueError when the data are not as long as the block.
+It raises ValueError if the data length does not match the block.
 """
 
 
 BlockKey: TypeAlias = tuple[tuple[Field, ...], Table, int, int]
-"""What a decoder depends on, and all of it: blocks of equal devices may share one."""
+"""The cache key of a decoder: everything it depends on, so identical blocks can share one."""
 
 
 def compile_block(
@@ -38,12 +38,12 @@ def compile_block(
     count: int,
     cache: dict[BlockKey, Decoder] | None = None,
 ) -> Decoder:
-    """Make the decoder of one block: `count` items of `table` from `start`, in which all fields lie.
+    """Compile the decoder for a block of `count` items of `table` from `start` that contains all fields.
 
-    A value that is None is bad: sentinel, NaN, infinite, wrong decimal digit, undecodable text or time, or
-    out of its range where that is called bad. When all are good, the quality is the one integer 0. A `cache`
-    saves the 1 to 15 ms of compiling an equal block again, and its memory. Raises ValueError for a field
-    outside the block or not of the table's kind.
+    Bad values decode to None: sentinels, NaN, infinity, invalid decimal digits, undecodable text or time, and
+    out-of-range values if configured as bad. If all values are good, the quality is the single integer 0. A
+    `cache` saves the memory and the 1 to 15 ms needed to compile an identical block again. Raises ValueError
+    if a field is outside the block or its type does not suit the table.
     """
     key = (tuple(fields), table, start, count)
     if cache is not None and key in cache:
@@ -87,11 +87,11 @@ def _bit(field: Field, offset: int) -> str:
 
 
 def _make(body: list[str], size: int, names: dict[str, object]) -> Decoder:
-    """A function from source that holds nothing but our own words and numbers."""
+    """Compile a decoder from source lines, which must contain only generated identifiers and numbers."""
     lines = ["def decode(data):", f"    if len(data) != {size}:", f"        raise wrong_size(data, {size})"]
     lines += [f"    {line}" for line in body]
     names["wrong_size"] = _wrong_size
-    exec("\n".join(lines), names)  # noqa: S102 - no text of a user is in it
+    exec("\n".join(lines), names)  # noqa: S102 - the source contains no user text
     decode: Decoder = names["decode"]  # type: ignore[assignment] # exec is untyped
     return decode
 
@@ -101,8 +101,8 @@ def _wrong_size(data: bytes, size: int) -> ValueError:
 
 
 class _View(NamedTuple):
-    is_swapped: bool  # the bytes of each word
-    endian: str  # for `struct`
+    is_swapped: bool  # whether the two bytes of each word are swapped
+    endian: str  # byte order prefix for `struct`
 
 
 _RAW_BIG: Final = _View(is_swapped=False, endian=">")
@@ -111,17 +111,18 @@ _SWAPPED_BIG: Final = _View(is_swapped=True, endian=">")
 _SWAPPED_LITTLE: Final = _View(is_swapped=True, endian="<")
 
 
-_IN_SEQUENCE: Final = frozenset({DataType.STRING, DataType.TI081, DataType.YMDHMS})  # no order of words
+# word order does not apply
+_IN_SEQUENCE: Final = frozenset({DataType.STRING, DataType.TI081, DataType.YMDHMS})
 
 
 def _views(field: Field) -> tuple[_View, ...]:
-    """The views in which a field can be read, the preferred one first."""
+    """Return the views in which a field can be read, the preferred one first."""
     word, byte = field.order
     if field.type in _IN_SEQUENCE:
         return (_RAW_BIG, _RAW_LITTLE) if byte is Endian.BIG else (_SWAPPED_BIG, _SWAPPED_LITTLE)
     if field.count == 1:
         return _single_views(byte)
-    if field.type is DataType.BITS:  # the first register has the first bits
+    if field.type is DataType.BITS:  # the first register holds the lowest bits
         word = Endian.LITTLE
     if word is byte:
         return (_RAW_BIG,) if byte is Endian.BIG else (_RAW_LITTLE,)
@@ -133,7 +134,7 @@ def _single_views(byte: Endian) -> tuple[_View, ...]:
 
 
 class _Piece(NamedTuple):
-    """Bytes of the block that one `struct` item reads."""
+    """The byte range of a block that one `struct` item reads."""
 
     offset: int  # within the block's first register, in bytes
     size: int
@@ -155,7 +156,7 @@ def _piece(field: Field, view: _View) -> _Piece:
 
 
 class _Reader:
-    """One `struct` over one view, filled from left to right."""
+    """Builds one `struct` format for one view, from left to right."""
 
     def __init__(self, view: _View) -> None:
         self.view: Final = view
@@ -178,14 +179,14 @@ class _Reader:
 
 
 class _RegisterBlock:
-    """Writes the source of one block's decoder."""
+    """Generates the source of the decoder for one register block."""
 
     def __init__(self, fields: Sequence[Field], start: int, count: int) -> None:
         self._fields: Final = fields
         self._start: Final = start
         self._size: Final = count * 2
         self._readers: Final[list[_Reader]] = []
-        self._powers: Final[dict[int, str]] = {}  # column → the variable of its scale factor
+        self._powers: Final[dict[int, str]] = {}  # column → variable name of its scale factor
         self._chosen: Final = self._choose()
         self._raw: Final = self._place()
 
@@ -218,7 +219,7 @@ class _RegisterBlock:
         return _make(body, self._size, names)
 
     def _plain(self, cells: list[Cell]) -> list[str]:
-        """One struct gives all values in order."""
+        """Return the decoder body for the case where one struct yields all values in order."""
         source = "swapped" if self._readers[0].view.is_swapped else "data"
         read = f"values = unpack0({source})"
         split = f"{tuple_text(self._readers[0].names)} = values"
@@ -234,7 +235,10 @@ class _RegisterBlock:
         return f"{tuple_text(reader.names)} = unpack{number}({source})"
 
     def _choose(self) -> list[_View]:
-        """The view of each field. Wide fields have no choice; others join them."""
+        """Choose a view for each field.
+
+        Multi-register fields have one option; others reuse a view if they can.
+        """
         used: set[_View] = set()
         chosen: dict[int, _View] = {}
         for column in sorted(range(len(self._fields)), key=lambda column: len(_views(self._fields[column]))):
@@ -244,22 +248,20 @@ class _RegisterBlock:
         return [chosen[column] for column in range(len(self._fields))]
 
     def _place(self) -> list[str]:
-        """Give each field a raw variable in some reader; equal ones share."""
-        wanted: list[
-            tuple[int, int, str, _View, int, bool]
-        ] = []  # offset, size, code, view, column, is power
+        """Assign each field a raw variable in a reader. Fields that read the same item share a variable."""
+        items: list[tuple[int, int, str, _View, int, bool]] = []  # offset, size, code, view, column, is power
         for column, field in enumerate(self._fields):
             view = self._chosen[column]
-            piece = _piece(field, view)
-            offset = (field.start - self._start) * 2 + piece.offset
-            wanted.append((offset, piece.size, piece.code, view, column, False))
+            chunk = _piece(field, view)
+            offset = (field.start - self._start) * 2 + chunk.offset
+            items.append((offset, chunk.size, chunk.code, view, column, False))
             if isinstance(field.scale, ScalePower):
                 view = _single_views(field.order.byte)[0]
                 offset = (field.scale.register - self._start) * 2
-                wanted.append((offset, 2, "h", view, column, True))
+                items.append((offset, 2, "h", view, column, True))
         names: dict[tuple[_View, int, str], str] = {}
         raw = [""] * len(self._fields)
-        for offset, size, code, view, column, is_power in sorted(wanted, key=lambda one: one[0]):
+        for offset, size, code, view, column, is_power in sorted(items, key=lambda item: item[0]):
             key = (view, offset, code)
             if key not in names:
                 names[key] = f"r{len(names)}"

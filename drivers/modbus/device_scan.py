@@ -1,4 +1,4 @@
-"""A device and its scans: their runs, what refusals teach, and when to ask again for what is refused."""
+"""Device and scan state: running scans, adapting to rejected reads, and retrying them."""
 
 from __future__ import annotations
 
@@ -27,8 +27,9 @@ from gateway.core.quality import Quality
 _log = logging.getLogger("drivers.modbus")
 
 BUSY_WAIT_NS: Final = 100_000_000
-REFUSED_FIRST_NS: Final = 5_000_000_000  # what is refused is asked for again after this time, then twice it …
-REFUSED_KNOWN_NS: Final = 60_000_000_000  # … up to this where it was good before, else `PROBE_INTERVAL_NS`
+REFUSED_FIRST_NS: Final = 5_000_000_000  # first retry delay for rejected reads; it doubles on each retry
+# maximum delay if the read used to work, otherwise `PROBE_INTERVAL_NS`
+REFUSED_KNOWN_NS: Final = 60_000_000_000
 
 _LOST: Final = q.BAD | q.COMM_LOST
 _BUSY: Final = frozenset({ExceptionCode.ACKNOWLEDGE, ExceptionCode.SERVER_DEVICE_BUSY})
@@ -41,18 +42,18 @@ CompileDecode: TypeAlias = Callable[[Block], tuple[Decode, tuple[int, ...], Lane
 
 
 class ReadJob(msgspec.Struct, eq=False, gc=False):
-    """One block of one running scan, in the link's queue."""
+    """A queued read request for one block of a running scan."""
 
     scan: Scan
     block: BlockRead
     is_probe: bool = False
     attempts: int = 1
     sent_ns: int = 0
-    was_cut: bool = False  # a connection was closed instead of an answer to it
+    was_cut: bool = False  # the peer closed the connection instead of responding to this request
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """What a scan wants after an answer: jobs to send now, jobs to send later, and whether it is complete."""
+    """The next step of a scan after a response: jobs to send now or later, and whether it is complete."""
 
     now: tuple[ReadJob, ...] = ()
     later: tuple[ReadJob, ...] = ()
@@ -64,7 +65,7 @@ _WAIT: Final = Verdict()
 
 
 class Device:
-    """A unit: how it is asked, and whether it is there."""
+    """A Modbus unit with its request settings and health."""
 
     def __init__(
         self,
@@ -78,10 +79,11 @@ class Device:
         counter: Counter | None = None,
         line: SharedLine | None = None,
     ) -> None:
-        """`attempts`: how often one block is asked for in one scan, where the device is busy or silent.
+        """Initialise the device.
 
-        `patience` learns the time-out; without one it is always `timeout_ns`. `line`: one for all devices of
-        the link.
+        `attempts` is the maximum number of requests per block and scan if the device is busy or unresponsive.
+        `patience` is an adaptive timeout; without it, `timeout_ns` is always used. `line` is shared by all
+        devices of the link.
         """
         self.name: Final = name
         self.health: Final = DeviceHealth(name, demote=demote, line=line, silence_ns=timeout_ns)
@@ -91,27 +93,27 @@ class Device:
         self._timeout_ns: Final = timeout_ns
         self.attempts: Final = attempts
         self.scans: list[Scan] = []
-        self.is_away = False  # it did not answer, and all its values are bad
+        self.is_away = False  # the device is unresponsive and all its values are bad
 
     @property
     def timeout_ns(self) -> int:
-        """How long to wait for its answer now."""
+        """The current response timeout."""
         return self._timeout_ns if self.patience is None else self.patience.timeout_ns
 
     @property
     def is_expected(self) -> bool:
-        """Whether an answer would come if anything is answered at all."""
+        """Whether the device is expected to respond if the connection works."""
         health = self.health
         return (
             health.has_answered and not health.is_demoted and any(scan.assembly.blocks for scan in self.scans)
         )
 
     def question(self) -> bytes:
-        """A request that it answers, as far as anybody knows."""
+        """Return a request PDU that the device is expected to answer, for use as a probe."""
         return next(scan.assembly.blocks[0].pdu for scan in self.scans if scan.assembly.blocks)
 
     def lost(self) -> None:
-        """All attempts failed: all its values are bad from now on."""
+        """Mark the device as lost after all attempts have failed. All its values are bad from now on."""
         if not self.is_away:
             self.is_away = True
             _log.warning(
@@ -120,18 +122,18 @@ class Device:
             )
 
     def back(self) -> None:
-        """A scan was answered to its end."""
+        """Mark the device as reachable again after a completed scan."""
         if self.is_away:
             self.is_away = False
             _log.info("device answers again", extra={"device": self.name})
 
     def link_back(self) -> None:
-        """A new connection: try at once."""
+        """Allow an immediate retry after a reconnect."""
         self.health.asked_again_ns = 0
 
 
 class Scan:
-    """One scan class of one device. At most one run of it is under way."""
+    """One scan class of one device. At most one run is in progress at a time."""
 
     def __init__(
         self,
@@ -141,32 +143,34 @@ class Scan:
         plan: Plan,
         compile_decode: CompileDecode,
     ) -> None:
-        """`compile_decode(block)`: its decoder, the places of float32 values in it, and its `Lanes`."""
+        """`compile_decode(block)` returns the block's decoder, the positions of its float32 values and
+        `Lanes`.
+        """
         self.device: Final = device
         self.layout: Final = layout
         self.assembly: Final = Assembly(layout)
-        self.is_continuous = False  # without a period: it yields to what has one, and to commands
-        self.first_ns = 0  # monotonic: when the first answer of this run came; 0 for none yet
-        self.is_lost_told = False  # whether the sink knows already that nothing can be read
-        self.is_owed = False  # it was left out, or shown as lost: read as soon as that is possible
-        self.aborted: Quality = 0  # why the rest of this run is not sent
+        self.is_continuous = False  # has no period; periodic scans and commands take priority
+        self.first_ns = 0  # monotonic time of the first response in this run; 0 if none yet
+        self.is_lost_told = False  # whether the sink has been notified that the values are lost
+        self.is_owed = False  # skipped or reported as lost: read it as soon as possible
+        self.aborted: Quality = 0  # if not 0, the quality given to the unsent rest of this run
         self._use(plan)
         self._compile_decode = compile_decode
         self._compiled: dict[Block, BlockRead] = {}
         self._waiting = 0
-        self._run: list[BlockRead] = []  # the blocks of this run, refused ones replaced by their halves
+        self._run: list[BlockRead] = []  # the blocks of this run, with rejected ones replaced by their halves
         self._has_learned = False
-        self._is_probe_due = False  # a new connection: what was refused may be legal now
-        self._faults: dict[Block, str] = {}  # what cannot be read, and why; was logged
-        self._refused_wait_ns = 0  # from one attempt to read what is refused to the next
+        self._is_probe_due = False  # rejected addresses are due to be retried, as after a reconnect
+        self._faults: dict[Block, str] = {}  # unreadable blocks and the reason that was logged
+        self._refused_wait_ns = 0  # current interval between retries of rejected reads
         self._refused_again_ns = 0
-        self._was_good = False  # whether anything that is refused was read before
-        self.refused_known_ns = REFUSED_KNOWN_NS  # the longest wait then
+        self._was_good = False  # whether any rejected block was readable earlier
+        self.refused_known_ns = REFUSED_KNOWN_NS  # maximum retry interval if `_was_good`
         device.scans.append(self)
         self._install()
 
     def start(self, now_ns: int) -> list[ReadJob]:
-        """The requests of a new run."""
+        """Start a new run and return its read jobs."""
         self.device.health.scan_count += 1
         self.aborted = 0
         self.first_ns = 0
@@ -188,18 +192,19 @@ class Scan:
         return jobs
 
     def link_back(self) -> None:
-        """It may be another device: what was refused may be legal now."""
+        """Schedule a retry of rejected addresses after a reconnect, since the device may have been replaced."""
         self._is_probe_due = self._plan.has_learned
 
     def take(self, job: ReadJob, event: Event, now_ns: int) -> Verdict:
-        """An answer to one of this run's requests."""
+        """Handle the response to, or failure of, one request of this run."""
         if event.__class__ is Answer:
             job.block.take(event.data)
             if not self.first_ns:
                 self.first_ns = event.received_ns
-            patience = self.device.patience
-            if patience is not None and job.attempts == 1:  # whose answer the other is, nobody knows
-                patience.answered(event.received_ns - job.sent_ns)
+            adaptive_timeout = self.device.patience
+            # after a retry it is unclear which attempt was answered
+            if adaptive_timeout is not None and job.attempts == 1:
+                adaptive_timeout.answered(event.received_ns - job.sent_ns)
             if job.is_probe:
                 self._run.append(job.block)
             if self._faults:
@@ -228,11 +233,11 @@ class Scan:
             verdict = self._misshapen(job, reason, now_ns)
             if verdict is not None:
                 return verdict
-        # One that never spoke lets the others go first: then it shows whether anybody is there at all.
+        # If the device has never responded, poll the others first to see whether the link works at all.
         return self._once_more(job, is_now=self.device.health.has_answered)
 
     def cut(self, job: ReadJob, now_ns: int) -> Verdict:
-        """A connection was closed instead of an answer, and not for the first time."""
+        """Handle a request for which the peer has repeatedly closed the connection instead of responding."""
         self.device.health.failed(
             "the connection is closed instead of an answer", now_ns, sent_ns=job.sent_ns
         )
@@ -242,7 +247,10 @@ class Scan:
         return job.attempts >= self.device.attempts or self.device.health.is_demoted
 
     def _misshapen(self, job: ReadJob, reason: str, now_ns: int) -> Verdict | None:
-        """An answer of another length, say: some devices cut long ones short. None where all are so."""
+        """Handle a malformed response, such as a long one that the device has truncated.
+
+        Return None if the block cannot be split and this run has had no valid response.
+        """
         if not job.is_probe and self._plan.narrower(job.block.block):
             self.device.health.answered()
             return self._narrow(job, now_ns)
@@ -253,7 +261,7 @@ class Scan:
         return self.skip(job, q.BAD | q.DEVICE_FAILURE)
 
     def _once_more(self, job: ReadJob, *, is_now: bool) -> Verdict:
-        """Ask again, within the attempts; after them the device is lost."""
+        """Retry the job if attempts remain; otherwise abort the run with the device lost."""
         if not self._is_last_attempt(job):
             job.attempts += 1
             return Verdict(now=(job,)) if is_now else Verdict(later=(job,))
@@ -261,13 +269,13 @@ class Scan:
         return self.skip(job, _LOST)
 
     def skip(self, job: ReadJob, quality: Quality) -> Verdict:
-        """The request was not answered and will not be asked again in this run."""
+        """Abandon an unanswered request for this run and give its values `quality`."""
         if not job.is_probe:
             job.block.fail(quality)
         return self._one_less()
 
     def finish(self) -> None:
-        """The run is complete: make the assembly ready for its batch."""
+        """Finish the run and prepare the assembly for building the batch."""
         if self._has_learned:
             self.assembly.set_blocks(self._run, missing=self._missing())
         device = self.device
@@ -284,18 +292,18 @@ class Scan:
 
     @property
     def refused_again_ns(self) -> int | None:
-        """When to ask again for what is refused; None where nothing is."""
+        """The time of the next retry of rejected reads, or None if there are none."""
         return self._refused_again_ns if self._refused_wait_ns else None
 
     def _note_refusal(self, job: ReadJob, now_ns: int) -> None:
-        """Something is refused that was not before: a device that boots may do so for a moment."""
+        """Schedule an early retry of a newly rejected read, since a booting device may reject reads briefly."""
         self._was_good = self._was_good or bool(job.block.raw)
         self._refused_wait_ns = REFUSED_FIRST_NS
         self._refused_again_ns = now_ns + REFUSED_FIRST_NS
 
     @property
     def complaint(self) -> str:
-        """What this scan cannot read, for people; empty where it reads all."""
+        """A user-facing description of what this scan cannot read; empty if it reads everything."""
         for block, reason in self._faults.items():
             return f"{block.span}: {reason}"
         for column in sorted(self._plan.dead_columns):
@@ -303,11 +311,11 @@ class Scan:
         return ""
 
     def settle(self) -> None:
-        """The batch was made: use what was learned from the next run on."""
+        """Apply the updated read plan for the next run. Called after the batch has been built."""
         if self._has_learned:
             self._install()
 
-    # Refusals
+    # Exception responses
 
     def _refused(self, job: ReadJob, code: int, now_ns: int) -> Verdict:
         device = self.device
@@ -319,22 +327,24 @@ class Scan:
             self._plan.narrower(job.block.block)
         )
         if code == ExceptionCode.ILLEGAL_DATA_ADDRESS or (is_part_refused and not job.is_probe):
-            return self._narrow(job, now_ns)  # with 3, some devices mean that so many are too many
+            return self._narrow(job, now_ns)  # some devices use exception code 3 for "too many items"
         if code in _BUSY and job.attempts < device.attempts:
             job.attempts += 1
             return Verdict(later=(job,))
         device.health.failure_count += 1
         if code == ExceptionCode.ILLEGAL_DATA_VALUE and self._plan.is_learning:
-            self._learn(self._plan.accepted(job.block.block))  # refused alone: it is read apart from now on
+            # rejected on its own: read it separately from now on
+            self._learn(self._plan.accepted(job.block.block))
         self._note_fault(job, read_refused(code, job.block.block.table), now_ns)
         return self.skip(job, q.BAD | (q.CONFIG_FAULT if code in _MAP_FAULT else q.DEVICE_FAILURE))
 
     def _narrow(self, job: ReadJob, now_ns: int) -> Verdict:
-        """A part is refused: read the block in halves, in this very run, until the culprit is alone."""
+        """Bisect a rejected block within the current run until the offending address is isolated."""
         before = self._plan
         after = before.refused(job.block.block)
-        self._was_good = self._was_good or bool(job.block.raw)  # its halves are read for the first time
-        if len(after.dead_columns) > len(before.dead_columns):  # asked just now
+        # record this now, as the halves have no earlier data
+        self._was_good = self._was_good or bool(job.block.raw)
+        if len(after.dead_columns) > len(before.dead_columns):  # this request counts as the latest probe
             after = msgspec.structs.replace(after, probed_ns=now_ns)
             self._note_refusal(job, now_ns)
         self._learn(after)
@@ -342,7 +352,7 @@ class Scan:
             return self._one_less()
         if job.block in self._run:
             self._run.remove(job.block)
-        # Not only the plan's own halves: with several in flight, it may have been laid anew meanwhile.
+        # Do not rely on the plan's own halves: with several requests in flight, it may have been rebuilt.
         jobs = tuple(ReadJob(self, self._block_read(block)) for block in self._plan.narrower(job.block.block))
         if jobs:
             self._run += [part.block for part in jobs]
@@ -364,13 +374,15 @@ class Scan:
 
     def _use(self, plan: Plan) -> None:
         self._plan = plan
-        self._is_learning, self._has_refusals = plan.is_learning, plan.has_learned  # asked for each answer
+        # cached: needed for every response
+        self._is_learning, self._has_refusals = plan.is_learning, plan.has_learned
 
     def _missing(self) -> dict[int, Quality]:
         return dict.fromkeys(self._plan.dead_columns, q.BAD | q.NO_SUCH_ADDRESS)
 
     def _install(self) -> None:
-        # Where a search is open the plan still has refused blocks' halves only: all of it is readable.
+        # During bisection the plan contains only the halves of rejected blocks, so all its blocks can be
+        # read.
         blocks = [self._block_read(block) for block in self._plan.blocks]
         self._compiled = {read.block: read for read in blocks}
         self.assembly.set_blocks(blocks, missing=self._missing())
@@ -395,7 +407,7 @@ class Scan:
         self._waiting -= 1
         return _WAIT if self._waiting else _COMPLETE
 
-    # What people are told, once
+    # Warnings that are logged once
 
     def _log_hole(self, column: int) -> None:
         point = self.layout.points[column]

@@ -1,4 +1,4 @@
-"""The owner of one Modbus link: one queue, writes first, scans on their schedule, dead devices set aside."""
+"""The driver of one Modbus link: one request queue with writes first, scheduled scans, device demotion."""
 
 from __future__ import annotations
 
@@ -34,12 +34,13 @@ from gateway.core.wire_counts import WireCounts
 
 _log = logging.getLogger("drivers.modbus")
 
-_TOGETHER_NS: Final = 10_000_000_000  # so long may requests that belong together wait to be sent
-_SAME_DEVICE_NS: Final = 60_000_000_000  # connections that follow each other sooner lead to the same device
+# maximum queueing time of the reads that probe for parallel request support
+_TOGETHER_NS: Final = 10_000_000_000
+_SAME_DEVICE_NS: Final = 60_000_000_000  # a reconnect within this time is assumed to reach the same device
 
 
 class ModbusDriver:
-    """One link with all its devices. An `Owner` for the pump, a `CommandTarget` for the gatekeeper."""
+    """The driver of one link and its devices: the pump's `Owner` and the gatekeeper's `CommandTarget`."""
 
     def __init__(
         self,
@@ -59,10 +60,11 @@ class ModbusDriver:
         is_network: bool = True,
         parallel_reads: Sequence[bytes] = (),
     ) -> None:
-        """`scans`: for each layout its scan, its period and its offset from the start, both in ns.
+        """Initialise the driver.
 
-        `is_network`: there are connections, which peers close as they like; a serial port is lost or not.
-        `parallel_reads`: with these it is tried how many requests the one device takes at once.
+        `scans` maps each layout to its scan, period and start offset, both in ns. `is_network` is true if the
+        link uses connections, which a peer may close at any time; a serial port is simply available or lost.
+        `parallel_reads` are used to probe how many concurrent requests the link's only device accepts.
         """
         self.name: Final = name
         self.endpoint: Final = endpoint
@@ -82,7 +84,7 @@ class ModbusDriver:
             sink=sink,
             connections=self._connections,
             timeout_ns=timeout_ns,
-            reads_max=sum(map(len, scans)),  # of all layouts
+            reads_max=sum(map(len, scans)),  # total number of points in all layouts
             changed=self._set_alarm,
             dropped=self._drop,
             renew=self._renew,
@@ -135,10 +137,10 @@ class ModbusDriver:
         self._connected_ns = 0
         self._alarm: DeadlineTimer | None = None
 
-    # Life
+    # Life cycle
 
     async def run(self) -> None:
-        """Keep the link open and the schedule going until cancelled."""
+        """Keep the link open and run the scan schedule until cancelled."""
         loop = asyncio.get_running_loop()
         self._alarm = DeadlineTimer(loop=loop, clock=self._clock, fire=self._on_alarm)
         self.scanning.begin()
@@ -154,17 +156,17 @@ class ModbusDriver:
             self._forget()
 
     def _forget(self) -> None:
-        """Nothing is under way any more, also where a fault of ours left something behind."""
+        """Discard all pending requests, including any left behind by an internal error."""
         self._queue.link = Link.LOST
         self._queue.witness = None
         self._queue.urgent.forget()
         self._queue.take_reads()
         self.session.lost(self._clock.monotonic_ns())
 
-    # Owner: what the pump tells
+    # `Owner` callbacks, called by the pump
 
     def link_up(self) -> None:
-        """A new connection. Where there was none for a while, every device gets a fresh chance."""
+        """Handle a new connection. After an outage, all devices are retried immediately."""
         was_lost = self._queue.link is Link.LOST
         self._queue.link = Link.UP
         now_ns = self._clock.monotonic_ns()
@@ -177,7 +179,7 @@ class ModbusDriver:
         if was_lost or is_renewed:
             for device in self.units.values():
                 device.link_back()
-        # It may be another device. Where connections come and go all the time, not each is taken for one.
+        # The device may have been replaced. With frequent reconnects, do not assume that each time.
         if was_lost or now_ns - self._connected_ns >= _SAME_DEVICE_NS:
             for inquiry in self._inquiries.values():
                 inquiry.again()
@@ -191,7 +193,7 @@ class ModbusDriver:
         self._queue.fill(now_ns)
 
     def link_events(self, events: list[Event]) -> None:
-        """Answers, refusals, time-outs."""
+        """Handle responses, exception responses and timeouts."""
         watch = self._watch
         if watch is not None and self._queue.link is Link.BETWEEN:
             events = watch.ask_again(events)
@@ -202,7 +204,7 @@ class ModbusDriver:
                 if event.__class__ is TimedOut and watch is not None and watch.is_all_silent():
                     job.attempts = (
                         job.scan.device.attempts
-                    )  # else the last of many is called good for minutes
+                    )  # no retries, or the last of many devices would keep good quality for minutes
                 self.scanning.take(job, event, now_ns)
             elif job.__class__ is IdentityInquiry:
                 if job.take(event):
@@ -216,73 +218,73 @@ class ModbusDriver:
         self.scanning.go_on()
         if self.session.is_doubtful and self._queue.link is Link.UP:
             self._renew("an answer that comes late could be taken for another one")
-        if not self._queue.link.is_kept:  # what came with the loss may ask for more: nobody is there
+        if not self._queue.link.is_kept:  # the link is lost: fail any reads that these events have queued
             self._fail_reads()
             return
         now_ns = self._clock.monotonic_ns()
         if self._gap_ns and self._queue.link is Link.UP:
             self._queue.not_before_ns = now_ns + self._gap_ns
-        # With several in flight, send the next ones a few at a time: a segment for each would cost more.
+        # With several requests in flight, refill in groups: one TCP segment per request would cost more.
         if self._queue.urgent or self.session.capacity() * 2 >= self.session.in_flight_max:
             self._queue.fill(now_ns)
 
     def link_closing(self) -> None:
-        """Modbus has no farewell. That we close says nothing about the devices: no value changes by it."""
+        """Mark the link as stopping. Modbus has no closing message, and a local close changes no values."""
         self._queue.link = Link.STOPPING
 
     def link_down(self, reason: str) -> None:
-        """The connection is gone. That is normal where the next one is answered; else nothing can be read."""
+        """Handle a closed connection: reconnect if the close was benign, otherwise mark the link as lost."""
         self._queue.witness = None
         if self._queue.link is Link.STOPPING:
             self._queue.urgent.fail()
             self._fail_reads()
             return
-        self._queue.link, when = Link.BETWEEN, None
+        self._queue.link, reopen = Link.BETWEEN, None
         if self._connections is not None:
             in_flight = self.session.in_flight
             is_busy = in_flight > 0 or bool(self._queue)
-            when = self._connections.closed(in_flight=in_flight, is_busy=is_busy)
-        if when is None:
+            reopen = self._connections.closed(in_flight=in_flight, is_busy=is_busy)
+        if reopen is None:
             if self._connections is not None and self._connections.is_unanswered:
                 reason = f"{reason} instead of an answer; the device may take one client only"
                 self.endpoint.blame(reason)
             self._lose(reason)
         else:
-            self.endpoint.reopen(when)
+            self.endpoint.reopen(reopen)
 
     def _lose(self, reason: str) -> None:
-        """There is no link: what waits is failed, every point is bad."""
+        """Mark the link as lost: fail all queued requests and report every point as bad."""
         self._queue.link = Link.LOST
         for scan in self.scanning.scans:
             self.scanning.tell_lost(scan, reason)
         self._queue.urgent.fail()
         self._fail_reads()
 
-    def _hold_reads(self, whether: bool) -> None:  # noqa: FBT001 - reads as one word
+    def _hold_reads(self, whether: bool) -> None:  # noqa: FBT001 - the call is clear without a keyword
         self._queue.are_reads_held = whether
         if not whether:
             self._queue.fill(self._clock.monotonic_ns())
             self.endpoint.flush()
 
     async def _ask_together(self, reads: Sequence[bytes]) -> Sequence[Reply]:
-        """Of the one device that there is."""
+        """Send `reads` concurrently to the link's only device and return the replies."""
         now_ns = self._clock.monotonic_ns()
         unit = next(iter(self.units.values())).unit
-        answers = [self._queue.urgent.add(unit, pdu, now_ns + _TOGETHER_NS) for pdu in reads]
+        futures = [self._queue.urgent.add(unit, pdu, now_ns + _TOGETHER_NS) for pdu in reads]
         self._queue.fill(now_ns)
         self.endpoint.flush()
-        return [await answer for answer in answers]
+        return [await future for future in futures]
 
     def _renew(self, reason: str) -> None:
-        assert self._watch is not None  # a serial line has nothing to renew
+        assert self._watch is not None  # never called for a serial line
         self._watch.renew(reason)
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the depths and limits of the link's queues."""
         return (*self._queue.levels(), *self.endpoint.levels())
 
     def _drop(self, job: ReadJob) -> None:
-        """Of a scan that was given up while it waited."""
+        """Discard a queued read whose scan has been aborted."""
         scan = job.scan
         self.scanning.follow(scan, scan.skip(job, scan.aborted), self._clock.monotonic_ns())
         self.scanning.go_on()
@@ -298,11 +300,11 @@ class ModbusDriver:
     def _on_alarm(self, now_ns: int) -> None:
         try:
             self._tick(now_ns)
-        except Exception as error:  # noqa: BLE001 - comes out of `run`, where the supervisor sees it
+        except Exception as error:  # noqa: BLE001 - re-raised from `run`, where the supervisor sees it
             self.endpoint.fail(error)
 
     def _tick(self, now_ns: int) -> None:
-        """A scan is due, or a busy device may be asked again."""
+        """Start due scans, heartbeats and retries of busy devices."""
         self._queue.on_deadline(now_ns)
         if self._watch is not None:
             self._watch.look(now_ns)
@@ -329,25 +331,25 @@ class ModbusDriver:
         for heartbeat in self._heartbeats:
             if now_ns < heartbeat.due_ns:
                 continue
-            heartbeat.due_ns = now_ns + heartbeat.every_ns  # missed ones are not made up for
+            heartbeat.due_ns = now_ns + heartbeat.every_ns  # missed heartbeats are skipped
             device = self.units.get(heartbeat.device)
             if self._queue.link is Link.LOST or (device is not None and device.health.is_left_alone(now_ns)):
                 continue
             if self._queue.urgent.has_room():
-                answer = self._queue.urgent.add(heartbeat.unit, heartbeat.request(), heartbeat.due_ns)
-                answer.add_done_callback(partial(_tell, heartbeat))
+                future = self._queue.urgent.add(heartbeat.unit, heartbeat.request(), heartbeat.due_ns)
+                future.add_done_callback(partial(_tell, heartbeat))
             else:
                 heartbeat.ended(f"{URGENT_MAX} requests wait on the link already")
 
-    # What people ask
+    # Status and operator requests
 
     @property
     def frames(self) -> FrameLog:
-        """The last frames, while somebody looks."""
+        """The log of recent frames, which is recorded only while a client is viewing it."""
         return self.session.frames
 
     def counts(self, now_ns: int) -> WireCounts:
-        """What passed on the wire."""
+        """Return the link's request and error counters."""
         counters = self.session.counters
         return WireCounts(
             requests=counters.requests,
@@ -363,7 +365,7 @@ class ModbusDriver:
         )
 
     def report(self, now_ns: int) -> LinkReport:
-        """As `LinkDriver.report`."""
+        """Return the link's status; see `LinkDriver.report`."""
         return link_report(
             self.endpoint,
             self.counts(now_ns),
@@ -374,7 +376,7 @@ class ModbusDriver:
         )
 
     def read_now(self, device: str) -> None:
-        """As `AskableDriver.read_now`."""
+        """Read a device immediately; see `AskableDriver.read_now`."""
         unit, now_ns = self.units[device], self._clock.monotonic_ns()
         unit.link_back()
         self.endpoint.hurry()
@@ -384,16 +386,16 @@ class ModbusDriver:
         self._set_alarm()
 
     def offline_reason(self, device: str) -> str:
-        """Why a device cannot be written to now; empty while it can."""
+        """Return the reason why a device cannot be written to now, or "" if it can."""
         if self._queue.link is Link.LOST:
             return self.endpoint.reason_down
-        found = self.units.get(device)
-        if found is not None and found.health.is_demoted:
-            return found.health.reason or "it does not answer"
+        unit = self.units.get(device)
+        if unit is not None and unit.health.is_demoted:
+            return unit.health.reason or "it does not answer"
         return ""
 
 
-def _tell(heartbeat: Heartbeat, answer: asyncio.Future[Reply]) -> None:
-    if not answer.cancelled():
-        event = answer.result()
+def _tell(heartbeat: Heartbeat, future: asyncio.Future[Reply]) -> None:
+    if not future.cancelled():
+        event = future.result()
         heartbeat.ended("" if isinstance(event, Answer) else meaning(event)[1])

@@ -1,4 +1,4 @@
-"""Engineering values to the registers and bits that are written: the exact inverse of `decode`."""
+"""Encoding of engineering values to registers and bits: the exact inverse of `decode`."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ _TEXT_FAMILIES: Final = {Family.STRING, Family.TIME}
 
 
 def encode(field: Field, value: Value, *, low: float | None = None, high: float | None = None) -> bytes:
-    """The registers to write for an engineering value; for coils their bits, packed.
+    """Encode an engineering value as register bytes, or as packed bits for coils.
 
-    `low` and `high` bound the engineering value. Raises ValueError, for people, for what cannot be written:
-    wrong Python type, NaN, beyond the bounds or the type, a sentinel, a string that is too long. A scaled
-    value is rounded to the nearest raw one, half away from zero. Of a field that owns only some bits of its
-    register (`field.mask`), the others are 0: they are not to be written.
+    `low` and `high` limit the engineering value. Raises ValueError with a user-facing message for a wrong
+    Python type, NaN, a value outside the limits or the type's range, a sentinel, or a string that is too
+    long. A scaled value is rounded to the nearest raw value, half away from zero. If the field occupies only
+    some bits of its register (`field.mask`), the other bits are 0 and must not be written.
     """
     family = field.type.family
     if family is Family.BOOL:
@@ -38,15 +38,15 @@ def encode(field: Field, value: Value, *, low: float | None = None, high: float 
         raw = _float_raw(field, number)
         _refuse_sentinel(field, value, raw)
         return _in_order(field, struct.pack(f">{SHAPES[field.type].code}", raw))
-    whole = _whole_raw(field, number)
+    integer = _whole_raw(field, number)
     if field.of_coils:
-        return whole.to_bytes((field.length + 7) // 8, "little")
-    _refuse_sentinel(field, value, int(str(whole), 16) if family is Family.BCD else whole)
-    return _in_order(field, _whole_bytes(field, whole))
+        return integer.to_bytes((field.length + 7) // 8, "little")
+    _refuse_sentinel(field, value, int(str(integer), 16) if family is Family.BCD else integer)
+    return _in_order(field, _whole_bytes(field, integer))
 
 
 def wire_mask(field: Field) -> int:
-    """`field.mask` as its register travels; 0 where the field owns whole registers."""
+    """Return `field.mask` in wire byte order, or 0 if the field occupies whole registers."""
     mask = field.mask
     return mask if field.order.byte is Endian.BIG else (mask & 0xFF) << 8 | mask >> 8
 
@@ -105,13 +105,13 @@ def _whole_raw(field: Field, number: float) -> int:
     raw = number if field.scale is None and isinstance(number, int) else _rounded_raw(field, number)
     low, high = raw_span(field)
     if not low <= raw <= high:
-        where = f"raw {low}..{high} ({field.type.value})"
-        raise ValueError(f"found {number!r}{f', raw {raw}' if field.scale else ''}, expected {where}")
+        expected = f"raw {low}..{high} ({field.type.value})"
+        raise ValueError(f"found {number!r}{f', raw {raw}' if field.scale else ''}, expected {expected}")
     return raw
 
 
 def raw_span(field: Field) -> tuple[int, int]:
-    """The lowest and the highest whole number that it can hold."""
+    """Return the lowest and highest raw integer that the field can hold."""
     if field.type is DataType.BITS:
         return 0, (1 << field.length) - 1
     if field.bits is not None:
@@ -121,7 +121,7 @@ def raw_span(field: Field) -> tuple[int, int]:
 
 
 def _whole_bytes(field: Field, raw: int) -> bytes:
-    """Most significant byte first."""
+    """Encode a raw integer for the field, most significant byte first."""
     size = field.count * 2
     if field.type.family is Family.MOD10K:
         return _mod10k_bytes(raw, field.count)
@@ -137,7 +137,7 @@ def _whole_bytes(field: Field, raw: int) -> bytes:
 
 
 def _mod10k_bytes(raw: int, registers: int) -> bytes:
-    """Four decimal digits in each register, every one with the sign of the number."""
+    """Encode an integer as four decimal digits per register, each register with the number's sign."""
     sign, rest, parts = (-1 if raw < 0 else 1), abs(raw), []
     for _ in range(registers):
         rest, part = divmod(rest, 10_000)
@@ -164,8 +164,8 @@ def _encode_text(field: Field, text: str) -> bytes:
     try:
         data = text.encode(field.charset.codec)
     except UnicodeEncodeError as error:
-        wrong = text[error.start]
-        raise ValueError(f"found {wrong!r}, expected characters of {field.charset.value}") from None
+        character = text[error.start]
+        raise ValueError(f"found {character!r}, expected characters of {field.charset.value}") from None
     size = field.length * 2
     if len(data) > size:
         raise ValueError(f"found {len(data)} bytes of text, expected up to {size}")
@@ -176,7 +176,7 @@ def _encode_text(field: Field, text: str) -> bytes:
 
 
 def _in_order(field: Field, data: bytes) -> bytes:
-    """Most significant first to the order of the device; strings and most times have no order of words."""
+    """Convert big-endian data to the device's order. Word order does not apply to strings and most times."""
     words = [data[position : position + 2] for position in range(0, len(data), 2)]
     is_number = field.type not in {DataType.STRING, DataType.TI081, DataType.YMDHMS}
     if field.type is DataType.BITS or (is_number and field.order.word is Endian.LITTLE):

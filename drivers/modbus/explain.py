@@ -1,6 +1,6 @@
-"""What this driver tells of a tag's way: registers to a value, and a value to requests. See `core/way.py`.
+"""Step-by-step traces of how registers become a tag's value and a value becomes requests.
 
-Each step is made by the decoder that runs the site, of a field that has only so much of the rules.
+See `core/way.py`. Each step uses the production decoder on a field with only the rules up to that step.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _READS: Final = frozenset({FunctionCode.READ_COILS, FunctionCode.READ_HOLDING_RE
 
 
 class _Place(msgspec.Struct, frozen=True):
-    """One tag in its device."""
+    """The location of one tag in its device."""
 
     part: ScanParts
     column: int
@@ -42,55 +42,59 @@ class _Place(msgspec.Struct, frozen=True):
 
     @property
     def size(self) -> int:
-        """Bytes that stand for it."""
+        """The number of bytes that are read for the tag."""
         extent = self.field.extent
         return (extent + 7) // 8 if self.table.has_bits else 2 * extent
 
 
 def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
-    """As `Explainer.read_steps`; `data` are the registers, or the bits packed as an answer has them."""
-    place = _place(parts, device, tag)
-    one = place.field
-    if len(data) != place.size:
-        what = f"{one.extent} {'bits' if place.table.has_bits else 'registers'}"
-        raise ValueError(f"found {len(data)} bytes, expected {place.size} for the {what} of {device}/{tag}")
-    steps = [Step(name=_items(place), how=_where(place), value=_hex(data))]
-    if not place.table.has_bits:
-        raw = _decoded(place, _plain(one), data)[0]
-        steps.append(Step(name="raw", how=_type_words(one), value=_shown(raw)))
-    value, quality = _decoded(place, one, data)
-    if one.scale is not None:
+    """Trace the decoding of `data`, the registers or packed bits; see `Explainer.read_steps`."""
+    location = _place(parts, device, tag)
+    value_field = location.field
+    if len(data) != location.size:
+        extent_text = f"{value_field.extent} {'bits' if location.table.has_bits else 'registers'}"
+        raise ValueError(
+            f"found {len(data)} bytes, expected {location.size} for the {extent_text} of {device}/{tag}"
+        )
+    steps = [Step(name=_items(location), how=_where(location), value=_hex(data))]
+    if not location.table.has_bits:
+        raw = _decoded(location, _plain(value_field), data)[0]
+        steps.append(Step(name="raw", how=_type_words(value_field), value=_shown(raw)))
+    value, quality = _decoded(location, value_field, data)
+    if value_field.scale is not None:
         scaled = value
         if value is None:
-            scaled = _decoded(place, msgspec.structs.replace(one, invalid=(), low=None, high=None), data)[0]
-        steps.append(Step(name="scale", how=_scale_words(one.scale, place), value=_shown(scaled)))
-    if quality != GOOD and one.invalid:
-        listed = ", ".join(_number(number) for number in one.invalid)
+            scaled = _decoded(
+                location, msgspec.structs.replace(value_field, invalid=(), low=None, high=None), data
+            )[0]
+        steps.append(Step(name="scale", how=_scale_words(value_field.scale, location), value=_shown(scaled)))
+    if quality != GOOD and value_field.invalid:
+        listed = ", ".join(_number(number) for number in value_field.invalid)
         steps.append(Step(name="invalid", how=f"{listed} in the device: no value"))
     return Read(steps, value, quality)
 
 
 def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:
-    """As `Explainer.held`: out of the last answer."""
-    place = _place(parts, device, tag)
+    """Return the tag's bytes from the last response, or None; see `Explainer.held`."""
+    location = _place(parts, device, tag)
     assert isinstance(driver, ModbusDriver)
     owner = driver.units.get(device)
     for scan in owner.scans if owner is not None else ():
-        if scan.layout is not place.part.layout:
+        if scan.layout is not location.part.layout:
             continue
         for read in scan.assembly.blocks:
-            if place.column in read.columns and read.raw:
-                return _cut(read, place)
+            if location.column in read.columns and read.raw:
+                return _cut(read, location)
     return None
 
 
 def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:
-    """As `Explainer.write_steps`: the number in the registers, then each request."""
-    place = _place(parts, device, tag)
-    target = dict(write_targets(place.part)).get((device, tag))
+    """Trace a write: the raw register value, then each request; see `Explainer.write_steps`."""
+    location = _place(parts, device, tag)
+    target = dict(write_targets(location.part)).get((device, tag))
     if target is None:
         raise ValueError(f"found no write: for {device}/{tag}, expected a writable tag")
-    first = place.field.first
+    first = location.field.first
 
     def data_of(table: Table, start: int, count: int) -> bytes:
         if data is None:
@@ -101,19 +105,19 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
 
     steps: list[Step] = []
     requests = requests_of(target, tag, value, data_of)
-    if target.by_power is None and not place.table.has_bits:
-        raw = _decoded(place, _plain(place.field), _stretched(place, target.encode(value)))[0]
-        how = _type_words(place.field)
-        if place.field.scale is not None:
-            how = f"{_scale_words(place.field.scale, place)}, reversed; {how}"
-        steps.append(Step(name="raw", how=how, value=_shown(raw)))
+    if target.by_power is None and not location.table.has_bits:
+        raw = _decoded(location, _plain(location.field), _stretched(location, target.encode(value)))[0]
+        description = _type_words(location.field)
+        if location.field.scale is not None:
+            description = f"{_scale_words(location.field.scale, location)}, reversed; {description}"
+        steps.append(Step(name="raw", how=description, value=_shown(raw)))
     for request in requests:
         name = "read first" if request[0] in _READS else "request"
-        how = f"function {request[0]:02d}: {request_words(request)}"
-        steps.append(Step(name=name, how=how, value=_hex(request)))
+        description = f"function {request[0]:02d}: {request_words(request)}"
+        steps.append(Step(name=name, how=description, value=_hex(request)))
     if target.verify_within_ns:
-        how = f"until it shows the written value, at most {target.verify_within_ns / 1e9:g} s"
-        steps.append(Step(name="read back", how=how))
+        description = f"until it shows the written value, at most {target.verify_within_ns / 1e9:g} s"
+        steps.append(Step(name="read back", how=description))
     return steps
 
 
@@ -129,64 +133,69 @@ def _place(parts: CompiledLink, device: str, tag: str) -> _Place:
     raise ValueError(f"found no tag {device}/{tag}, expected one of {parts.link.name}")
 
 
-def _plain(one: Field) -> Field:
-    """The same place and type, without any rule on top."""
-    return msgspec.structs.replace(one, scale=None, invalid=(), low=None, high=None, empty_is_invalid=False)
+def _plain(value_field: Field) -> Field:
+    """Return a copy of the field without scaling, sentinels or range limits."""
+    return msgspec.structs.replace(
+        value_field, scale=None, invalid=(), low=None, high=None, empty_is_invalid=False
+    )
 
 
-def _decoded(place: _Place, one: Field, data: bytes) -> tuple[Value, Quality]:
-    whole = place.field
-    decode = compile_block([one], table=place.table, start=whole.first, count=whole.extent)
-    is_single = one.type is DataType.FLOAT32 and one.scale is None
+def _decoded(location: _Place, value_field: Field, data: bytes) -> tuple[Value, Quality]:
+    full_field = location.field
+    decode = compile_block(
+        [value_field], table=location.table, start=full_field.first, count=full_field.extent
+    )
+    is_single = value_field.type is DataType.FLOAT32 and value_field.scale is None
     read = BlockRead(block=None, pdu=b"", decode=decode, columns=(0,), singles=(0,) if is_single else ())
     read.take(data)
     quality = read.quality
     return read.values[0], quality if isinstance(quality, int) else quality[0]
 
 
-def _stretched(place: _Place, data: bytes) -> bytes:
-    """What is written, among all that is read for the tag."""
-    before = 2 * (place.field.start - place.field.first)
-    return (bytes(before) + data).ljust(place.size, b"\0")
+def _stretched(location: _Place, data: bytes) -> bytes:
+    """Pad the written bytes with zeros to the full range that is read for the tag."""
+    before = 2 * (location.field.start - location.field.first)
+    return (bytes(before) + data).ljust(location.size, b"\0")
 
 
-def _cut(read: BlockRead, place: _Place) -> bytes:
-    offset, extent = place.field.first - read.block.start, place.field.extent
-    if place.table.has_bits:
+def _cut(read: BlockRead, location: _Place) -> bytes:
+    offset, extent = location.field.first - read.block.start, location.field.extent
+    if location.table.has_bits:
         return pack_bits(unpack_bits(read.raw, read.block.count)[offset : offset + extent])
     return read.raw[2 * offset : 2 * (offset + extent)]
 
 
-# Words
+# Descriptions
 
 
-def _items(place: _Place) -> str:
-    word = "bit" if place.table.has_bits else "register"
-    return word if place.field.extent == 1 else f"{word}s"
+def _items(location: _Place) -> str:
+    noun = "bit" if location.table.has_bits else "register"
+    return noun if location.field.extent == 1 else f"{noun}s"
 
 
-def _where(place: _Place) -> str:
-    one = place.field
-    first = Address(place.table, one.first)
-    last = f" to {one.first + one.extent - 1}" if one.extent > 1 else ""
-    return f"{first}{last} of unit {place.unit}"
+def _where(location: _Place) -> str:
+    value_field = location.field
+    first = Address(location.table, value_field.first)
+    last = f" to {value_field.first + value_field.extent - 1}" if value_field.extent > 1 else ""
+    return f"{first}{last} of unit {location.unit}"
 
 
-def _type_words(one: Field) -> str:
-    words = [one.type.value]
-    if one.bit is not None:
-        words.append(f"bit {one.bit}")
-    if one.bits is not None:
-        words.append(f"bits {one.bits[0]}-{one.bits[1]}")
-    if one.mask in {0xFF, 0xFF00} and one.bits is None:
-        words.append(f"{'high' if one.half is Half.HIGH else 'low'} byte")
-    has_words = one.count > 1 and one.value_type is not ValueType.STRING  # whose registers follow each other
-    if has_words or one.order.byte is not ORDERS["ABCD"].byte:
-        words.append(_ORDER_NAMES[one.order])
-    return " ".join(words)
+def _type_words(value_field: Field) -> str:
+    terms = [value_field.type.value]
+    if value_field.bit is not None:
+        terms.append(f"bit {value_field.bit}")
+    if value_field.bits is not None:
+        terms.append(f"bits {value_field.bits[0]}-{value_field.bits[1]}")
+    if value_field.mask in {0xFF, 0xFF00} and value_field.bits is None:
+        terms.append(f"{'high' if value_field.half is Half.HIGH else 'low'} byte")
+    # strings have no word order
+    has_word_order = value_field.count > 1 and value_field.value_type is not ValueType.STRING
+    if has_word_order or value_field.order.byte is not ORDERS["ABCD"].byte:
+        terms.append(_ORDER_NAMES[value_field.order])
+    return " ".join(terms)
 
 
-def _scale_words(scale: AnyScale, place: _Place) -> str:
+def _scale_words(scale: AnyScale, location: _Place) -> str:
     if isinstance(scale, Scale):
         factor = f"{TIMES} {scale.numerator / scale.denominator:.7g}"
         shift = scale.shift / scale.denominator
@@ -194,7 +203,7 @@ def _scale_words(scale: AnyScale, place: _Place) -> str:
     if isinstance(scale, ScaleTable):
         return f"a table of {len(scale.raw)} points"
     assert isinstance(scale, ScalePower)
-    return f"{TIMES} 10 to the power in {Address(place.table, scale.register)}"
+    return f"{TIMES} 10 to the power in {Address(location.table, scale.register)}"
 
 
 def _number(number: float) -> str:

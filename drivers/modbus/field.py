@@ -1,4 +1,4 @@
-"""What a value in a table is: its type, place, order, scale, and what is wrong in it. Checked when made."""
+"""The definition of a Modbus value: type, address, byte order, scale and validity rules."""
 
 from __future__ import annotations
 
@@ -11,30 +11,31 @@ import msgspec
 from drivers.modbus.scale import AnyScale, ScalePower, is_finite, shown
 from gateway.core.point import ValueType
 
-STRING_REGISTERS_MAX: Final = 123  # the most one request can write, so that what is read can be written
-EXTENT_MAX: Final = 125  # registers that one request can read: a value and its scale factor fit in one
-BITS_MAX: Final = 64  # of a packed array
+# the write limit of one request, so that any readable string is also writable
+STRING_REGISTERS_MAX: Final = 123
+EXTENT_MAX: Final = 125  # the read limit of one request; a value and its scale factor must fit in it
+BITS_MAX: Final = 64  # maximum length of a packed bit array
 
 
 class Family(enum.Enum):
-    """How registers become a value."""
+    """A group of data types that are decoded in the same way."""
 
-    __hash__ = object.__hash__  # each is one object; a table is loaded with a million look-ups
+    __hash__ = object.__hash__  # members are singletons; loading a tag table takes a million lookups
 
     BOOL = enum.auto()
     WHOLE = enum.auto()  # two's complement or unsigned
     FLOAT = enum.auto()  # IEEE 754
     BCD = enum.auto()  # one decimal digit in each nibble
-    MOD10K = enum.auto()  # four decimal digits in each register, the low ones first with word: little
-    BITS = enum.auto()  # an array of bits as a whole number, the first one least significant
+    MOD10K = enum.auto()  # four decimal digits per register; low digits first with word: little
+    BITS = enum.auto()  # a bit array as an integer, with the first bit least significant
     TIME = enum.auto()
     STRING = enum.auto()
 
 
 class DataType(enum.Enum):
-    """What registers hold."""
+    """The data type of a value in registers or bits."""
 
-    __hash__ = object.__hash__  # each is one object; a table is loaded with a million look-ups
+    __hash__ = object.__hash__  # members are singletons; loading a tag table takes a million lookups
 
     BOOL = "bool"  # a coil, a discrete input or one bit of a register
     INT8 = "int8"
@@ -60,33 +61,36 @@ class DataType(enum.Enum):
     MOD10K64 = "mod10k64"
     BITS = "bits"
     UNIX32 = "unix32"  # seconds since 1970 UTC
-    TI081 = "ti081"  # IEC 870-5-4 in four registers, as Schneider Electric's meters have it
+    TI081 = "ti081"  # IEC 870-5-4 time in four registers, as in Schneider Electric meters
     YMDHMS = "ymdhms"  # year, month, day, hour, minute, second: one register each
     STRING = "string"
 
     @property
     def family(self) -> Family:
-        """How it is read."""
+        """The family that determines how this type is decoded."""
         return _FAMILIES[self]
 
     @property
     def is_float(self) -> bool:
-        """IEEE 754."""
+        """Whether this is an IEEE 754 floating-point type."""
         return self.family is Family.FLOAT
 
     @property
     def is_bcd(self) -> bool:
-        """Binary coded decimal."""
+        """Whether this is a binary-coded decimal type."""
         return self.family is Family.BCD
 
     @property
     def is_number(self) -> bool:
-        """Whether it can be scaled and has a range."""
+        """Whether this type is numeric, so that it can be scaled and range-checked."""
         return self.family in {Family.WHOLE, Family.FLOAT, Family.BCD, Family.MOD10K}
 
 
 class Shape(NamedTuple):
-    """`code`: for `struct`; None where bytes are taken as they are. `low` and `high` bound raw values."""
+    """The storage format of a data type.
+
+    `code` is the `struct` format, or None for raw bytes. `low` and `high` are the limits of raw values.
+    """
 
     code: str | None
     registers: int
@@ -147,7 +151,7 @@ _FAMILIES: Final = {
     DataType.STRING: Family.STRING,
 }
 
-# SunSpec: what a device shows of a point that it does not have
+# SunSpec sentinel values for points that a device does not implement
 NOT_IMPLEMENTED: Final = {
     DataType.INT16: 0x8000,
     DataType.UINT16: 0xFFFF,
@@ -159,7 +163,7 @@ NOT_IMPLEMENTED: Final = {
 
 
 class Endian(enum.Enum):
-    """Which part comes first: the most (big) or the least (little) significant."""
+    """Whether the most significant (big) or least significant (little) part comes first."""
 
     BIG = "big"
     LITTLE = "little"
@@ -182,7 +186,7 @@ ABCD: Final = ORDERS["ABCD"]
 
 
 class Charset(enum.Enum):
-    """How the bytes of a string are read."""
+    """The character encoding of a string."""
 
     ASCII = "ascii"
     UTF8 = "utf-8"
@@ -191,26 +195,26 @@ class Charset(enum.Enum):
 
     @property
     def codec(self) -> str:
-        """Python's name."""
+        """The name of the Python codec."""
         return "utf-16-be" if self is Charset.UTF16 else self.value
 
 
 class Padding(enum.Enum):
-    """What fills a string that is written."""
+    """The character used to pad a string when writing."""
 
     NUL = "nul"
     SPACE = "space"
 
 
 class Half(enum.Enum):
-    """Which byte of a register an 8-bit value takes."""
+    """The byte of a register that holds an 8-bit value."""
 
     LOW = "low"
     HIGH = "high"
 
 
 class OutOfRangeRule(enum.Enum):
-    """What a value outside its range is; `bad` shows no value."""
+    """The quality given to an out-of-range value. With `bad`, the value is dropped."""
 
     GOOD = "good"
     UNCERTAIN = "uncertain"
@@ -218,28 +222,33 @@ class OutOfRangeRule(enum.Enum):
 
 
 class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """One value in a table. Checked when made: raises ValueError, for people."""
+    """One value in a Modbus table.
+
+    The constructor raises ValueError with a user-facing message if invalid.
+    """
 
     type: DataType
     start: int  # protocol address of its first register or bit, from 0
-    length: int = 1  # registers of a string, bits of an array; other types know theirs
-    of_coils: bool = False  # an array of bits in a table of bits
-    bit: int | None = None  # of a register, 0 is the least significant; None for a coil or discrete input
-    bits: tuple[int, int] | None = None  # the lowest and the highest bit of an unsigned number that count
+    length: int = 1  # registers of a string or bits of an array; other types have a fixed size
+    of_coils: bool = False  # a bit array stored in coils or discrete inputs
+    # bit number in a register, 0 is the least significant; None for a coil or discrete input
+    bit: int | None = None
+    bits: tuple[int, int] | None = None  # lowest and highest bit to extract from an unsigned number
     half: Half = Half.LOW
-    order: Order = ABCD  # strings and times have no word order: their registers follow each other
+    order: Order = ABCD  # word order does not apply to strings and times
     scale: AnyScale | None = None
-    invalid: tuple[float, ...] = ()  # raw values that mean "no value"; integers also as unsigned: 0x8000
-    empty_is_invalid: bool = False  # of a string
-    low: float | None = None  # engineering units
+    # raw values that mean "no value"; signed integers may be given unsigned, as in 0x8000
+    invalid: tuple[float, ...] = ()
+    empty_is_invalid: bool = False  # whether an empty string means "no value"
+    low: float | None = None  # lower limit in engineering units
     high: float | None = None
-    below: OutOfRangeRule = OutOfRangeRule.UNCERTAIN  # what a value under `low` is
+    below: OutOfRangeRule = OutOfRangeRule.UNCERTAIN  # quality of a value below `low`
     above: OutOfRangeRule = OutOfRangeRule.UNCERTAIN
     charset: Charset = Charset.UTF8
     padding: Padding = Padding.NUL
 
     def __post_init__(self) -> None:
-        """Refuse what makes no sense."""
+        """Reject invalid combinations of settings."""
         self._check_place()
         if not self.type.is_number and (
             self.scale or self.invalid or self.low is not None or self.high is not None
@@ -272,12 +281,12 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
             shape = SHAPES.get(self.type)
             is_unsigned = self.type.family is Family.WHOLE and shape is not None and not shape.low
             if not is_unsigned or shape is None or not 0 <= self.bits[0] <= self.bits[1] < _width(shape):
-                found = f"{self.bits[0]}-{self.bits[1]} with type {self.type.value}"
-                raise ValueError(f"bits: found {found}, expected bits of an unsigned whole number")
+                description = f"{self.bits[0]}-{self.bits[1]} with type {self.type.value}"
+                raise ValueError(f"bits: found {description}, expected bits of an unsigned whole number")
 
     @property
     def count(self) -> int:
-        """Registers, or coils or discrete inputs."""
+        """The number of registers, coils or discrete inputs that the value occupies."""
         if self.type is DataType.STRING:
             return self.length
         if self.type is DataType.BITS:
@@ -286,12 +295,12 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def first(self) -> int:
-        """The lowest address that must be read for it."""
+        """The lowest address to read for this value, including its scale factor."""
         return min(self.start, self.scale.register) if isinstance(self.scale, ScalePower) else self.start
 
     @property
     def extent(self) -> int:
-        """Items from `first` on that must be read for it, in one request."""
+        """The number of registers or bits from `first` that must be read in one request."""
         end = self.start + self.count
         if isinstance(self.scale, ScalePower):
             end = max(end, self.scale.register + 1)
@@ -299,7 +308,9 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def mask(self) -> int:
-        """The bits of its one register, as a number, that it owns; 0 where it owns whole registers."""
+        """The mask of the bits that the value occupies in its register, or 0 if it
+        occupies whole registers.
+        """
         if self.bit is not None:
             return 1 << self.bit
         mask = 0
@@ -311,16 +322,19 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def value_type(self) -> ValueType:
-        """The type of its engineering values."""
+        """The type of the field's engineering values."""
         if self.type is DataType.BOOL:
             return ValueType.BOOL
         if self.type.family in {Family.STRING, Family.TIME}:
             return ValueType.STRING
-        whole = not self.type.is_float and (self.scale is None or self.scale.is_whole)
-        return ValueType.INT if whole else ValueType.FLOAT
+        is_integer = not self.type.is_float and (self.scale is None or self.scale.is_whole)
+        return ValueType.INT if is_integer else ValueType.FLOAT
 
     def sentinels(self) -> tuple[float, ...]:
-        """`invalid` as this type reads it. Raises ValueError for a number the type cannot hold."""
+        """Return the `invalid` values as this type decodes them.
+
+        Raises ValueError if one does not fit the type.
+        """
         return tuple(self._sentinel(number) for number in self.invalid)
 
     def _sentinel(self, number: float) -> float:
@@ -335,7 +349,7 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         low, limit = shape.low, shape.high
         if is_wrapped:
             limit = (1 << _width(shape)) - 1
-        elif self.type.is_bcd:  # as it stands in the registers: 0x9999, also what is no decimal number
+        elif self.type.is_bcd:  # as stored in the registers, such as 0x9999; need not be valid BCD
             limit = (1 << 16 * shape.registers) - 1
         if isinstance(number, bool) or not isinstance(number, int) or not low <= number <= limit:
             top = str(limit) if self.type.family is Family.MOD10K else f"0x{limit:x}"
@@ -344,12 +358,12 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def _width(shape: Shape) -> int:
-    """Bits of a whole number."""
+    """Return the width of an integer type in bits."""
     return (shape.high - shape.low).bit_length()
 
 
 def through(data_type: DataType, number: float) -> float:
-    """The number as the type can hold it. Raises ValueError when it is too large."""
+    """Round a number to the precision of a float type. Raises ValueError if it is too large."""
     code = f">{SHAPES[data_type].code}"
     try:
         result: float = struct.unpack(code, struct.pack(code, number))[0]

@@ -1,4 +1,4 @@
-"""Two signs of life: a counter in the device that must keep moving, and one that we keep moving for it."""
+"""Liveness in both directions: a device counter that the gateway watches, and a heartbeat that it writes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FROZEN: Final = q.UNCERTAIN | q.STALE
 
 
 class Counter:
-    """A device whose counter stands still answers, but its values are old: they are shown as stale."""
+    """Watches a device's counter. If it stops changing, the device's values are reported as stale."""
 
     def __init__(self, *, device: str, tag: str, within_ns: int) -> None:
         self.is_frozen = False
@@ -27,10 +27,10 @@ class Counter:
         self._tag: Final = tag
         self._within_ns: Final = within_ns
         self._value: Value = None
-        self._moved_ns = -1  # monotonic; -1: not read yet
+        self._moved_ns = -1  # monotonic time of the last change; -1 if not read yet
 
     def look(self, layout: Layout, values: tuple[Value, ...], now_ns: int) -> bool:
-        """A scan of the device ended. Whether the counter froze by it, or moves again."""
+        """Check the counter after a scan. Return whether it has just frozen or resumed."""
         column = layout.index.get(self._tag)
         if column is None:
             return False
@@ -51,12 +51,12 @@ class Counter:
         return self.is_frozen is not was_frozen
 
     def lost(self) -> None:
-        """The device does not answer: nobody knows whether it moves. The time begins anew with its return."""
+        """Reset the timer because the device is unresponsive. Timing restarts when it responds again."""
         self._moved_ns = -1
 
     @property
     def reason(self) -> str:
-        """For people; empty while it moves."""
+        """A user-facing description of the frozen counter; empty while it is changing."""
         if not self.is_frozen:
             return ""
         return f"{self._device}/{self._tag} stands at {self._value!r} for {self._within_ns / 1e9:g} s or more"
@@ -67,10 +67,10 @@ class Counter:
 
 
 def stale(batch: Batch) -> Batch:
-    """The same values, none better than uncertain/stale."""
+    """Return a copy of the batch with every quality degraded to at least uncertain/stale."""
     quality = batch.quality
     worse = (
-        tuple([q.worst(one, FROZEN) for one in quality])
+        tuple([q.worst(point_quality, FROZEN) for point_quality in quality])
         if isinstance(quality, tuple)
         else q.worst(quality, FROZEN)
     )
@@ -78,16 +78,18 @@ def stale(batch: Batch) -> Batch:
 
 
 class Heartbeat:
-    """A register that counts up, or a coil that toggles, so that the device sees that we are there."""
+    """A counting register or toggling coil that shows the device that the gateway is alive."""
 
     def __init__(
         self, *, device: str, unit: int, table: Table, start: int, every_ns: int, first: int, last: int
     ) -> None:
-        """`first` and `last`: the values of the register, both included; a coil has none."""
+        """`first` and `last` are the inclusive range of the register's values; they are
+        ignored for a coil.
+        """
         self.device: Final = device
         self.unit: Final = unit
         self.every_ns: Final = every_ns
-        self.due_ns = 0  # monotonic
+        self.due_ns = 0  # monotonic time of the next write
         self._table: Final = table
         self._start: Final = start
         self._first: Final = first
@@ -96,19 +98,19 @@ class Heartbeat:
         self._is_failing = False
 
     def request(self) -> bytes:
-        """The next write."""
+        """Advance the heartbeat value and return the write request for it."""
         if self._table is Table.COILS:
             self._value = not self._value
             return pdu.write_single_coil(self._start, on=bool(self._value))
         self._value = self._first if self._value >= self._last else self._value + 1
         return pdu.write_single_register(self._start, self._value)
 
-    def ended(self, fault: str) -> None:
-        """What became of it; empty where the device took it. Told once, and once when it is back."""
-        if bool(fault) is self._is_failing:
+    def ended(self, error: str) -> None:
+        """Record the result of a write; `error` is empty on success. Only failure and recovery are logged."""
+        if bool(error) is self._is_failing:
             return
-        self._is_failing = bool(fault)
-        if fault:
-            _log.warning("heartbeat is not taken", extra={"device": self.device, "reason": fault})
+        self._is_failing = bool(error)
+        if error:
+            _log.warning("heartbeat is not taken", extra={"device": self.device, "reason": error})
         else:
             _log.info("heartbeat is taken again", extra={"device": self.device})

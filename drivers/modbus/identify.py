@@ -1,4 +1,4 @@
-"""Asks a device who it is, once for each connection: behind its values, and not again because of a fault."""
+"""Reads a device's identification once per connection, after its values. Errors are not retried."""
 
 from __future__ import annotations
 
@@ -24,35 +24,35 @@ SERVER_ID: Final = "ServerId"
 
 
 class IdentityInquiry:
-    """One device's identification: 43/14 with the regular objects; function 17 where it refuses that."""
+    """Reads one device's identification: regular objects with function 43/14, falling back to function 17."""
 
     def __init__(self, device: Device) -> None:
         self.device: Final = device
         self.is_due = True
-        self.was_cut = False  # a connection was closed instead of an answer to it
+        self.was_cut = False  # the peer closed the connection instead of responding
         self._reader = IdentityReader(ReadDeviceId.REGULAR)
         self._asks_server_id = False
 
     def again(self) -> None:
-        """A new connection: it may be another device."""
+        """Restart the identification after a reconnect, since the device may have been replaced."""
         self.is_due = True
         self.was_cut = False
         self._reader = IdentityReader(ReadDeviceId.REGULAR)
         self._asks_server_id = False
 
     def request(self) -> bytes:
-        """The next request, while it is under way."""
+        """Return the next request PDU of the identification in progress."""
         self.is_due = False
         return (not self._asks_server_id and self._reader.request()) or report_server_id()
 
     def take(self, event: Event) -> bool:
-        """An answer. Whether there is another request to send."""
+        """Handle a response and return whether another request must be sent."""
         self.was_cut = False
         if isinstance(event, Answer):
             try:
                 return self._understood(event.data)
-            except RemoteProtocolError as fault:
-                self._give_up(str(fault))
+            except RemoteProtocolError as error:
+                self._give_up(str(error))
                 return False
         if isinstance(event, Refused) and not self._asks_server_id and not self._reader.objects:
             self._asks_server_id = True
@@ -82,6 +82,6 @@ class IdentityInquiry:
 
 
 def text_of(value: bytes) -> str:
-    """ASCII as text without padding, all else as hexadecimal digits."""
+    """Return printable ASCII as text without padding, and anything else as hexadecimal digits."""
     text = value.decode("latin-1").strip(" \0")
     return text if text.isascii() and text.isprintable() else value.hex(" ")

@@ -1,4 +1,6 @@
-"""Whether each value of a block changed, told by its bytes: a tenth of the cost of comparing the values."""
+"""Detects from raw bytes whether all values of a block changed, at a tenth of the cost
+of comparing values.
+"""
 
 from __future__ import annotations
 
@@ -13,24 +15,25 @@ _BYTES: Final = {DataType.UINT16: 2, DataType.INT16: 2, DataType.UINT32: 4, Data
 
 
 class Lanes:
-    """Of a block whose values are whole numbers of one size, one behind the other."""
+    """Bit masks for comparing blocks that consist of contiguous integers of one size."""
 
     __slots__ = ("_bytes", "_high", "_low", "_size")
 
     def __init__(self, count: int, lane_bytes: int) -> None:
-        """`count` values of `lane_bytes` each."""
+        """Build the masks for `count` values of `lane_bytes` bytes each."""
         self._bytes: Final = lane_bytes
         self._size: Final = count * lane_bytes
-        self._high: Final = int.from_bytes((b"\x80" + bytes(lane_bytes - 1)) * count)  # the top bit of each
-        self._low: Final = int.from_bytes((b"\x7f" + b"\xff" * (lane_bytes - 1)) * count)  # all others
+        # the top bit of each value
+        self._high: Final = int.from_bytes((b"\x80" + bytes(lane_bytes - 1)) * count)
+        self._low: Final = int.from_bytes((b"\x7f" + b"\xff" * (lane_bytes - 1)) * count)  # all other bits
 
     def all_differ(self, data: bytes, before: bytes) -> bool:
-        """Whether no value has the bytes that it had before."""
+        """Return whether every value in `data` differs from its bytes in `before`."""
         size, lane = self._size, self._bytes
         if len(data) != size or len(before) != size or data[:lane] == before[:lane]:
             return False
         changed, low = int.from_bytes(data) ^ int.from_bytes(before), self._low
-        # Added to its low bits, all ones carry into the top bit exactly where one of them is set.
+        # Adding all ones to a value's low bits carries into its top bit exactly if one of them is set.
         return ((changed & low) + low | changed) & self._high == self._high
 
 
@@ -40,17 +43,20 @@ def _lanes(count: int, lane_bytes: int) -> Lanes:
 
 
 def lanes_of(fields: Sequence[Field], *, start: int) -> Lanes | None:
-    """None where another value may have the same bytes, or the same value others."""
+    """Return `Lanes` for the fields, or None unless they are contiguous, equally sized integers.
+
+    Raw bytes and decoded values must also correspond one to one.
+    """
     lane_bytes = _BYTES.get(fields[0].type, 0) if fields else 0
-    place = start
+    address = start
     for field in fields:
         is_one_to_one = field.bits is None and _keeps_apart(field.scale)
-        if _BYTES.get(field.type) != lane_bytes or field.start != place or not is_one_to_one:
+        if _BYTES.get(field.type) != lane_bytes or field.start != address or not is_one_to_one:
             return None
-        place += lane_bytes // 2
+        address += lane_bytes // 2
     return _lanes(len(fields), lane_bytes) if fields else None
 
 
 def _keeps_apart(scale: AnyScale | None) -> bool:
-    """Whether different raw values are always different floats. With a huge offset they are not."""
+    """Return whether distinct raw values always scale to distinct floats. A huge offset prevents this."""
     return scale is None or (isinstance(scale, Scale) and abs(scale.shift) < abs(scale.numerator) << 50)

@@ -1,4 +1,4 @@
-"""What users write for a Modbus link: what its frames travel on, and how it is asked."""
+"""The configuration model of a Modbus client link: transport and request settings."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ PORT_TLS: Final = 802  # MODBUS/TCP Security Protocol Specification; IANA mbap-s
 TransportName = Literal["tcp", "tls", "udp", "rtu", "ascii", "rtu_over_tcp", "ascii_over_tcp"]
 
 SERIAL: Final = frozenset({"rtu", "ascii"})
-LINES: Final = SERIAL | {"rtu_over_tcp", "ascii_over_tcp"}  # no transaction identifiers: one at a time
+# no transaction identifiers, so one request at a time
+LINES: Final = SERIAL | {"rtu_over_tcp", "ascii_over_tcp"}
 NETWORK: Final = frozenset({"tcp", "tls", "udp", "rtu_over_tcp", "ascii_over_tcp"})
 KEYS: Final = {
     "host": NETWORK,
@@ -39,10 +40,10 @@ KEYS: Final = {
     "key_file": frozenset({"tls"}),
     "server_name": frozenset({"tls"}),
 }
-"""Which keys belong to which transports. All others belong to every one."""
+"""The transports to which each configuration key applies. Unlisted keys apply to all transports."""
 _ALIASES: Final = {"turnaround": "turnaround_ns"}
 AUTO: Final = 0
-"""`max_in_flight: auto`."""
+"""The internal value of `max_in_flight: auto`."""
 
 
 def _requests_at_once(value: object) -> int:
@@ -214,13 +215,13 @@ class ModbusLink(Link):
         yield from self._line_problems()
         yield from pair_problems(self)
         if self.ignore_transaction_id and self.max_in_flight != 1:
-            found = f"max_in_flight {self.max_in_flight or 'auto'} with ignore_transaction_id"
+            description = f"max_in_flight {self.max_in_flight or 'auto'} with ignore_transaction_id"
             yield Problem(
-                ("max_in_flight",), found, "1: nothing else says which request an answer belongs to"
+                ("max_in_flight",), description, "1: nothing else says which request an answer belongs to"
             )
         if self.min_timeout_ns is not None and self.min_timeout_ns > self.timeout_ns:
-            found = f"min_timeout {duration_text(self.min_timeout_ns)} above timeout"
-            yield Problem(("min_timeout",), found, f"at most {duration_text(self.timeout_ns)}")
+            description = f"min_timeout {duration_text(self.min_timeout_ns)} above timeout"
+            yield Problem(("min_timeout",), description, f"at most {duration_text(self.timeout_ns)}")
         yield from self.reconnect.problems()
 
     def _misplaced(self) -> Iterable[Problem]:
@@ -239,19 +240,20 @@ class ModbusLink(Link):
     def _line_problems(self) -> Iterable[Problem]:
         if self.serial is not None and self.transport in SERIAL:
             if self.transport == "rtu" and self.serial.data_bits != 8:
-                found = f"{self.serial.data_bits} data bits with transport: rtu"
-                yield Problem(("serial",), found, "8 data bits, or transport: ascii")
+                description = f"{self.serial.data_bits} data bits with transport: rtu"
+                yield Problem(("serial",), description, "8 data bits, or transport: ascii")
             elif self.serial.data_bits not in {7, 8}:
                 yield Problem(("serial",), f"{self.serial.data_bits} data bits", "7 or 8 data bits")
         if self.rs485 is not None:
             yield from (
-                Problem(("rs485", *one.path), one.found, one.expected) for one in self.rs485.problems()
+                Problem(("rs485", *problem.path), problem.found, problem.expected)
+                for problem in self.rs485.problems()
             )
             if self.rs485.receive_during_send and not self.echo:
-                found = "receive_during_send without echo"
-                yield Problem(("rs485", "receive_during_send"), found, "echo: true beside rs485")
+                description = "receive_during_send without echo"
+                yield Problem(("rs485", "receive_during_send"), description, "echo: true beside rs485")
 
 
 def _in_order(transports: Iterable[str]) -> list[str]:
-    order = list(TransportName.__args__)  # type: ignore[attr-defined]  # what Literal[…] was made of
+    order = list(TransportName.__args__)  # type: ignore[attr-defined]  # the arguments of Literal[…]
     return sorted(transports, key=order.index)

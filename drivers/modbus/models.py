@@ -1,4 +1,4 @@
-"""What users write for Modbus, as `gateway.config` wants it."""
+"""The Modbus configuration models, bundled for `gateway.config`."""
 
 from __future__ import annotations
 

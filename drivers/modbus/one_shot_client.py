@@ -1,4 +1,4 @@
-"""Questions over a connection of its own, one at a time or a few together: for tools, not for scans."""
+"""A simple client with a dedicated connection, used by command-line tools rather than for scans."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ OPEN_S_MIN: Final = 3.0
 
 
 class Exchange(msgspec.Struct, frozen=True, kw_only=True):
-    """One question and what came of it. `sent` and `received`: all bytes on the wire meanwhile."""
+    """The result of one request. `sent` and `received` are all bytes transferred during it."""
 
     event: Event
     sent: bytes
@@ -32,7 +32,7 @@ class Exchange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Traced:
-    """A session that keeps what passes."""
+    """A session wrapper that records the bytes sent and received."""
 
     def __init__(self, session: AnySession) -> None:
         self.inner: Final = session
@@ -62,9 +62,9 @@ class _Traced:
 
 
 class OneShotClient:
-    """Opens a link, asks, opens it again where it was lost. The pump's owner.
+    """A client that opens a link, sends requests and reconnects if necessary. It is the pump's `Owner`.
 
-    Use as a context: `async with OneShotClient(link, clock=clock) as client`. Entering it raises `LinkError`.
+    Use it as `async with OneShotClient(link, clock=clock) as client`. Entering may raise `LinkError`.
     """
 
     def __init__(self, link: ModbusLink, *, clock: Clock, tls: ssl.SSLContext | None = None) -> None:
@@ -74,11 +74,11 @@ class OneShotClient:
         self._clock: Final = clock
         self._opener: Final = make_opener(link, clock, tls)
         self._pump: Pump | None = None
-        self._answers: list[asyncio.Future[Event]] = []  # that are waited for
+        self._answers: list[asyncio.Future[Event]] = []  # futures of the requests in flight
 
     @property
     def address(self) -> str:
-        """Where it leads, for people."""
+        """The human-readable address of the peer."""
         return self._opener.address
 
     async def __aenter__(self) -> Self:
@@ -89,7 +89,10 @@ class OneShotClient:
         await self.close()
 
     async def open(self) -> None:
-        """Open the link once, and pause where it asks for that. Raises `LinkError` with what is wrong."""
+        """Make one attempt to open the link, then wait for `pause_after_connect`.
+
+        Raises `LinkError` on failure.
+        """
         limit_s = max(OPEN_S_MIN, self._link.timeout_ns / 1e9)
         self._pump = await open_once(
             self._opener, self, clock=self._clock, within_s=limit_s, traffic=self.traffic
@@ -101,14 +104,14 @@ class OneShotClient:
                 raise LinkError(f"{self.address}: {lost.result()}, in the pause after connecting")
 
     async def close(self) -> None:
-        """Close it."""
+        """Close the connection."""
         pump, self._pump = self._pump, None
         await close_once(self._opener, pump)
 
     async def ask(self, unit: int, pdu: bytes, *, timeout_ns: int) -> Exchange:
-        """Send one request and wait for its outcome; a lost link is opened again first.
+        """Send one request and wait for its result, reconnecting first if the link was lost.
 
-        Raises `LinkError` where it cannot be, `LocalProtocolError` for a PDU that is none.
+        Raises `LinkError` if reconnecting fails, and `LocalProtocolError` for an invalid PDU.
         """
         session, clock = self.session, self._clock
         session.sent_bytes = session.received_bytes = b""
@@ -120,7 +123,10 @@ class OneShotClient:
         )
 
     async def ask_together(self, unit: int, pdus: Sequence[bytes], *, timeout_ns: int) -> list[Event]:
-        """Send all before the first answer; as `ask`. More than one: only where answers are numbered."""
+        """Like `ask`, but send all PDUs before awaiting a response.
+
+        Several PDUs need transaction identifiers.
+        """
         session = self.session.inner
         if session.is_doubtful:
             await self.close()
@@ -132,11 +138,11 @@ class OneShotClient:
             session.in_flight_max = len(pdus)
         loop, now_ns = asyncio.get_running_loop(), self._clock.monotonic_ns()
         self._answers = [loop.create_future() for _ in pdus]
-        for pdu, answer in zip(pdus, self._answers, strict=True):
-            session.request(unit, pdu, token=answer, timeout_ns=timeout_ns, now_ns=now_ns)
+        for pdu, future in zip(pdus, self._answers, strict=True):
+            session.request(unit, pdu, token=future, timeout_ns=timeout_ns, now_ns=now_ns)
         pump.flush()
         try:
-            events = [await answer for answer in self._answers]
+            events = [await future for future in self._answers]
         finally:
             self._answers = []
         if pump.error is not None:
@@ -146,18 +152,18 @@ class OneShotClient:
     # gateway.aio.pump.Owner
 
     def link_up(self) -> None:
-        """Nothing is asked yet."""
+        """Do nothing: no request is pending yet."""
 
     def link_events(self, events: list[Any]) -> None:
-        """Outcomes of the questions under way."""
+        """Complete the futures of the requests in flight."""
         for event in events:
-            for answer in self._answers:
-                if event.token is answer:
+            for future in self._answers:
+                if event.token is future:
                     with contextlib.suppress(asyncio.InvalidStateError):
-                        answer.set_result(event)
+                        future.set_result(event)
 
     def link_closing(self) -> None:
-        """Nothing is said last."""
+        """Do nothing: Modbus has no closing message."""
 
     def link_down(self, reason: str) -> None:
-        """`Lost` events follow."""
+        """Do nothing: pending requests fail through the `Lost` events that follow."""

@@ -1,4 +1,4 @@
-"""Engineering values to registers, many times a second: `encode`, compiled for one field."""
+"""Fast encoding of engineering values to registers: `encode`, specialised for one field."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from drivers.modbus.field import SHAPES, Endian, Family, Field, Shape
 from gateway.core.point import Value
 
 Pack: TypeAlias = Callable[[Value], bytes]
-"""The registers of a value in wire order. Raises ValueError for what the field cannot hold."""
+"""A function that encodes a value as registers in wire order. It raises ValueError if the value does not fit.
+"""
 
 _PLAIN: Final = {Family.FLOAT, Family.WHOLE}
 
 
 def compile_pack(field: Field) -> Pack:
-    """The quickest way to the same bytes as `encode(field, value)` gives."""
+    """Return the fastest available function that is equivalent to `encode(field, value)`."""
     shape = SHAPES.get(field.type)
     is_plain = field.type.family in _PLAIN and not (field.scale or field.invalid or field.mask)
     if not is_plain or shape is None or shape.code is None or not _is_exact(shape):
@@ -33,7 +34,7 @@ def compile_pack(field: Field) -> Pack:
 
 
 def _is_exact(shape: Shape) -> bool:
-    """Whether `struct` refuses exactly what the type cannot hold: the code of uint24 is wider than it is."""
+    """Return whether the `struct` code has exactly the type's range. For uint24, for example, it is wider."""
     assert shape.code is not None
     bits = 8 * struct.calcsize(">" + shape.code)
     return shape.code in "efd" or shape.high - shape.low == (1 << bits) - 1
@@ -43,12 +44,12 @@ def _straight(pack: Callable[[Value], bytes], field: Field) -> Pack:
     accepted = (int, float) if field.type.is_float else (int,)
 
     def straight(value: Value) -> bytes:
-        if value.__class__ in accepted and value - value == 0:  # type: ignore[operator] # a number, no NaN
+        if value.__class__ in accepted and value - value == 0:  # type: ignore[operator] # a finite number
             try:
                 return pack(value)
             except (struct.error, OverflowError):
                 pass
-        return encode(field, value)  # which says what is wrong, or takes 3.0 for 3
+        return encode(field, value)  # slow path: raises a descriptive error, or accepts 3.0 as 3
 
     return straight
 

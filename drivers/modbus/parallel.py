@@ -1,7 +1,7 @@
-"""How many requests a device takes before its first answer, tried with reads of different lengths.
+"""Probes how many concurrent requests a device accepts, using reads of different lengths.
 
-A device that takes fewer falls silent, closes the connection, refuses, or answers one request under the
-number of another. The last shows only where the answers differ in length.
+An overloaded device stops responding, closes the connection, returns an exception, or responds with the wrong
+transaction identifier. The last case is only detectable if the responses differ in length.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from gateway.core.clock import Clock
 _log = logging.getLogger("drivers.modbus")
 
 TRIED: Final = (2, 4, 8)
-READS: Final = 8  # for each number: all of the largest at once
-GAIN_MIN: Final = 0.85  # more at once must save so much of the time, or a command waits behind them in vain
-LONGEST_NS: Final = 1_000_000_000  # no further number is tried after that: scans wait meanwhile
-SETTLE_S: Final = 2.0  # from the connection to the first trial
-AGAIN_S: Final = 3600.0  # after a fault; twice as long each time
+READS: Final = 8  # reads per concurrency level; the highest level sends all at once
+GAIN_MIN: Final = 0.85  # a higher level must cut the time to this fraction to justify delaying commands
+LONGEST_NS: Final = 1_000_000_000  # time limit for trying further levels, since scans are paused meanwhile
+SETTLE_S: Final = 2.0  # delay between connecting and the first probe
+AGAIN_S: Final = 3600.0  # delay before probing again after an error; doubles each time
 AGAIN_S_MAX: Final = 24 * 3600.0
 
 FAULTS: Final[Mapping[type[Event], str]] = {
@@ -33,19 +33,19 @@ FAULTS: Final[Mapping[type[Event], str]] = {
     Lost: "the connection was closed",
     Mismatched: "an answer that does not fit its request",
 }
-"""What says that a device may not take so many."""
+"""Events that suggest that a device cannot handle this many concurrent requests, with descriptions."""
 
 AskTogether: TypeAlias = Callable[[Sequence[bytes]], Awaitable[Sequence[Reply]]]
-"""Sends some requests at once and waits for all answers."""
+"""A function that sends several requests at once and waits for all replies."""
 
 
 def reads_of(table: Table, start: int, count: int) -> list[bytes]:
-    """Reads of different lengths, all within registers that can be read."""
+    """Return read requests of different lengths, all within the given readable range."""
     return [p.read(table, start=start, count=size) for size in range(count, max(count - READS, 0), -1)]
 
 
 async def requests_at_once(reads: Sequence[bytes], ask: AskTogether, clock: Clock) -> int:
-    """The fewest at once with which the device answers nearly as quickly as it can."""
+    """Return the lowest number of concurrent requests that achieves nearly the device's best throughput."""
     began_ns = clock.monotonic_ns()
     ends_ns = began_ns + LONGEST_NS
     usable = [read for read in reads if isinstance((await ask([read]))[0], Answer)]
@@ -55,8 +55,8 @@ async def requests_at_once(reads: Sequence[bytes], ask: AskTogether, clock: Cloc
             break
         began_ns = clock.monotonic_ns()
         for first in range(0, READS, number):
-            together = [usable[(first + place) % len(usable)] for place in range(number)]
-            if not all(isinstance(answer, Answer) for answer in await ask(together)):
+            together = [usable[(first + offset) % len(usable)] for offset in range(number)]
+            if not all(isinstance(reply, Answer) for reply in await ask(together)):
                 return _fewest(took_ns)
         took_ns[number] = clock.monotonic_ns() - began_ns
     return _fewest(took_ns)
@@ -71,7 +71,10 @@ def _fewest(took_ns: dict[int, int]) -> int:
 
 
 class AutomaticParallelism:
-    """`max_in_flight: auto` of a link with one device: tries, uses what it found, and gives up at a fault."""
+    """Implements `max_in_flight: auto` for a single-device link.
+
+    It falls back to one request after an error.
+    """
 
     def __init__(
         self,
@@ -83,7 +86,9 @@ class AutomaticParallelism:
         session: ClientSession,
         clock: Clock,
     ) -> None:
-        """`hold(whether)`: scans wait, as their reads would spoil the comparison."""
+        """`hold(True)` pauses scans, whose reads would distort the measurement;
+        `hold(False)` resumes them.
+        """
         self._link: Final = link
         self._reads: Final = reads
         self._ask: Final = ask
@@ -91,13 +96,13 @@ class AutomaticParallelism:
         self._session: Final = session
         self._clock: Final = clock
         self._changed = asyncio.Event()
-        self._wait_s: float | None = None  # until the next trial
+        self._wait_s: float | None = None  # delay until the next probe
         self._backoff: Final = PlainBackoff(first_s=AGAIN_S, limit_s=AGAIN_S_MAX)
         self._is_trying = False
         self._task: asyncio.Task[None] | None = None
 
     def begin(self, *, failed: Callable[[Exception], None]) -> None:
-        """Work beside the link. `failed(error)`: through a fault of ours."""
+        """Start the background task. `failed(error)` is called if it raises an internal error."""
 
         def ended(task: asyncio.Task[None]) -> None:
             if not task.cancelled() and isinstance(error := task.exception(), Exception):
@@ -107,18 +112,18 @@ class AutomaticParallelism:
         self._task.add_done_callback(ended)
 
     def end(self) -> None:
-        """With the link."""
+        """Cancel the background task when the link stops."""
         if self._task is not None:
             self._task.cancel()
 
     def renew(self) -> None:
-        """A new connection, perhaps to another device: one request at a time until it was tried."""
+        """After a reconnect, possibly to another device, use one request at a time until the next probe."""
         self._session.in_flight_max = 1
         self._backoff.reset()
         self._wake(SETTLE_S)
 
     def fault(self, event: Event) -> None:
-        """Something else than an answer came: where several requests were under way, that may be why."""
+        """Fall back to one request at a time after a failed request, since concurrency may be the cause."""
         was_sent = getattr(event, "was_sent", True)
         if not was_sent or self._session.in_flight_max == 1 or self._is_trying:
             return
@@ -148,17 +153,17 @@ class AutomaticParallelism:
                 await self._try()
 
     async def _try(self) -> None:
-        self._is_trying, self._wait_s, found = True, None, 1
+        self._is_trying, self._wait_s, limit = True, None, 1
         self._hold(True)
         try:
-            found = await requests_at_once(self._reads, self._together, self._clock)
+            limit = await requests_at_once(self._reads, self._together, self._clock)
         finally:
-            self._session.in_flight_max = found
+            self._session.in_flight_max = limit
             self._is_trying = False
             self._hold(False)
-        if found == 1:
+        if limit == 1:
             self._wait_s = self._backoff.wait_s()
-        _log.info("requests the device takes at once", extra={"link": self._link, "max_in_flight": found})
+        _log.info("requests the device takes at once", extra={"link": self._link, "max_in_flight": limit})
 
     async def _together(self, reads: Sequence[bytes]) -> Sequence[Reply]:
         self._session.in_flight_max = len(reads)

@@ -1,11 +1,11 @@
-"""Which requests read a device: as few as allowed, and fewer illegal addresses with everything it refuses.
+"""Plans the fewest read requests for a device, and adapts the plan to avoid addresses that it rejects.
 
-Pure and immutable: a refused or accepted block makes a new `Plan`. The words:
-
-- *atom*: what is never split: one value, or all fields of one atomic group, first register to last;
-- *run*: atoms that overlap (bits of one register are the common case) and so are read together;
+Plans are immutable: a rejected or accepted block produces a new `Plan`. Terms:
+- *atom*: a range that is never split: one value, or all fields of one atomic group;
+- *run*: overlapping atoms (typically bits of one register), which are read together;
 - *block*: one request;
-- *hole*: registers a refusal has proved to be illegal; *cut*: a place no request may cross.
+- *hole*: registers that the device has rejected as illegal;
+- *cut*: a boundary that no request may cross.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from drivers.modbus.address import Address
 from drivers.modbus.wire import mbap
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, READ_BITS_MAX, READ_REGISTERS_MAX, Table
 
-MAX_HOLE_DEFAULT: Final = 8  # registers or bits read in vain between two values
-PROBE_INTERVAL_NS: Final = 3600 * 10**9  # how often what was refused is asked for again
+MAX_HOLE_DEFAULT: Final = 8  # unused registers or bits that may be read between two values
+PROBE_INTERVAL_NS: Final = 3600 * 10**9  # interval between retries of rejected addresses
 _READ_REQUEST_SIZE: Final = mbap.HEADER_SIZE + 5  # bytes
 _READ_ANSWER_SIZE: Final = mbap.HEADER_SIZE + 2  # bytes without the data
 
@@ -34,7 +34,7 @@ class Span(msgspec.Struct, frozen=True):
 
     @property
     def end(self) -> int:
-        """The first item behind it."""
+        """The first address after the range."""
         return self.start + self.count
 
     def __str__(self) -> str:
@@ -43,7 +43,7 @@ class Span(msgspec.Struct, frozen=True):
 
 
 class WantedValue(msgspec.Struct, frozen=True):
-    """One value to read. `column` is the caller's number for it, `count` its registers or bits."""
+    """One value to read. `column` is the caller's index for it and `count` its size in registers or bits."""
 
     column: int
     table: Table
@@ -53,7 +53,7 @@ class WantedValue(msgspec.Struct, frozen=True):
 
 
 class Block(msgspec.Struct, frozen=True):
-    """One request; `columns` are the fields it reads, by address."""
+    """One read request. `columns` are the fields that it covers, in address order."""
 
     table: Table
     start: int
@@ -62,25 +62,25 @@ class Block(msgspec.Struct, frozen=True):
 
     @property
     def span(self) -> Span:
-        """The range it reads."""
+        """The address range that the request reads."""
         return Span(self.table, self.start, self.count)
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
-    """What a device and its user allow."""
+    """The configured limits on a device's read requests."""
 
-    max_hole: int = MAX_HOLE_DEFAULT  # unused items between two values that may be read in vain; 0: none
+    max_hole: int = MAX_HOLE_DEFAULT  # maximum number of unused items read between two values; 0: none
     max_registers: int = READ_REGISTERS_MAX
     max_bits: int = READ_BITS_MAX
-    forbidden: tuple[Span, ...] = ()  # never read, not even in vain
+    forbidden: tuple[Span, ...] = ()  # ranges that are never read, not even to bridge a gap
 
     def read_max(self, table: Table) -> int:
-        """How many items one request may read."""
+        """Return the maximum number of items of `table` that one request may read."""
         return self.max_bits if table.has_bits else self.max_registers
 
 
 class _Atom(NamedTuple):
-    """Sorted by place: the first three are the key."""
+    """An address range that is never split. Atoms sort by table, start and end, which form their key."""
 
     table: Table
     start: int
@@ -93,7 +93,7 @@ class _Atom(NamedTuple):
 
 
 class _Split(NamedTuple):
-    """A refused block was read in two halves; what is known of them."""
+    """The two halves of a rejected block, and whether each has been read successfully."""
 
     left: Block
     right: Block
@@ -102,29 +102,30 @@ class _Split(NamedTuple):
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """The requests of one device and scan class, and what refusals taught. Made by `make_plan`."""
+    """The read requests of one device and scan class, adapted to rejections. Created by `make_plan`."""
 
-    blocks: tuple[Block, ...]  # read these each scan
-    probes: tuple[Block, ...]  # read these once, beside the scan: refused before, perhaps legal now
+    blocks: tuple[Block, ...]  # read in every scan
+    probes: tuple[Block, ...]  # read once in addition to the scan, to retry previously rejected addresses
     holes: tuple[Span, ...]
-    dead_columns: frozenset[int]  # fields whose address the device refuses: bad/no-such-address
+    # fields whose address the device rejects; their quality is bad/no-such-address
+    dead_columns: frozenset[int]
     probed_ns: int
     _options: Options
-    _atoms: tuple[_Atom, ...]  # all, sorted
+    _atoms: tuple[_Atom, ...]  # all atoms, sorted
     _dead: frozenset[_Atom]
-    _cuts: frozenset[tuple[int, int, int]]  # no block reads an atom below and one at or above such a key
+    _cuts: frozenset[tuple[int, int, int]]  # atom keys at which a new block must start
     _splits: tuple[_Split, ...]
 
     @property
     def is_learning(self) -> bool:
-        """Whether `accepted` wants to hear of good answers; while it does not, spare the calls."""
+        """Whether successful reads must be reported to `accepted`. If false, the calls can be skipped."""
         return bool(self._splits or self.probes)
 
     def refused(self, block: Block) -> Plan:
-        """The device answered a block with illegal data address: narrow it down.
+        """Return the plan after the device rejected a block with "illegal data address".
 
-        A block of one atom is the culprit, another one is read in two halves from now on. A block that is no
-        longer in the plan changes nothing.
+        If the block is a single atom, that atom is marked as dead. Otherwise the block is read in two halves
+        from now on. A block that is no longer in the plan changes nothing.
         """
         if block in self.probes:
             return self._after(probes=tuple(probe for probe in self.probes if probe != block))
@@ -142,9 +143,9 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         return self._after(blocks=blocks, splits=splits, dead=dead)
 
     def narrower(self, block: Block) -> tuple[Block, ...]:
-        """What to read instead of a refused block to find the culprit; empty where it is the block itself.
+        """Return the halves of a rejected block, or an empty tuple if it cannot be split further.
 
-        Also for a block that is no longer in the plan; fields known to be refused are left out.
+        The block need not be in the plan any more. Fields already known to be rejected are omitted.
         """
         atoms = self._atoms_of(block)
         alive = [atom for atom in atoms if atom not in self._dead]
@@ -154,7 +155,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         return tuple(_block_of(half) for half in (alive[:middle], alive[middle:]) if half)
 
     def accepted(self, block: Block) -> Plan:
-        """The device answered a block with data."""
+        """Return the plan after a block was read successfully."""
         if block in self.probes:
             atoms = self._atoms_of(block)
             probes = tuple(probe for probe in self.probes if probe != block)
@@ -171,30 +172,32 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         )
         if not (split.left_accepted and split.right_accepted):
             return self._after(splits=(*others, split))
-        # Both halves are legal: it is what lies between them, or the size. Never read them together again.
+        # Both halves are readable, so the gap between them or the total size is the cause. Keep them
+        # separate.
         cut = self._atoms_of(split.right)[0].key
         return self._after(splits=others, cuts=self._cuts | {cut})
 
     def probe_due(self, now_ns: int) -> bool:
-        """Whether refusals taught anything, and an hour has gone since it was last looked at."""
+        """Return whether rejections have changed the plan and the last probe was at least an hour ago."""
         return self.has_learned and now_ns - self.probed_ns >= PROBE_INTERVAL_NS
 
     @property
     def has_learned(self) -> bool:
-        """Whether it is another plan than without refusals."""
+        """Whether rejections have changed the plan."""
         return bool(self._dead or self._cuts or self._splits)
 
     def probe(self, now_ns: int) -> Plan:
-        """Ask once more for everything that was refused, and together what was cut apart.
+        """Return a plan that retries all rejected addresses once and rejoins blocks that were split.
 
-        After a reconnect and when `probe_due`: it may be another device, or have refused for a moment only.
+        Used after a reconnect and when `probe_due`: the device may have been replaced, or the rejection may
+        have been temporary.
         """
         probes = tuple(_block_of((atom,)) for atom in sorted(self._dead))
         return self._after(probes=probes, probed_ns=now_ns, cuts=frozenset(), splits=())
 
     def _atoms_of(self, block: Block) -> tuple[_Atom, ...]:
-        wanted = set(block.columns)
-        return tuple(a for a in self._atoms if a.table == block.table and not wanted.isdisjoint(a.columns))
+        columns = set(block.columns)
+        return tuple(a for a in self._atoms if a.table == block.table and not columns.isdisjoint(a.columns))
 
     def _after(
         self,
@@ -206,7 +209,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         splits: tuple[_Split, ...] | None = None,
         probed_ns: int | None = None,
     ) -> Plan:
-        """Change some things. With no search open, blocks are laid anew: around holes, joined where split."""
+        """Return an updated copy. Unless a bisection is in progress, rebuild the blocks around the holes."""
         dead = self._dead if dead is None else dead
         cuts = self._cuts if cuts is None else cuts
         splits = self._splits if splits is None else splits
@@ -229,7 +232,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Cost(NamedTuple):
-    """What one scan costs. Bytes are whole Modbus TCP frames, without TCP/IP around them."""
+    """The cost of one scan. Byte counts cover complete Modbus TCP frames, without TCP/IP headers."""
 
     requests: int
     registers: int
@@ -239,25 +242,25 @@ class Cost(NamedTuple):
 
 
 def cost(blocks: Iterable[Block]) -> Cost:
-    """What reading these blocks once costs."""
-    requests = registers = bits = answer_bytes = 0
+    """Return the cost of reading these blocks once."""
+    requests = registers = bits = response_bytes = 0
     for block in blocks:
         requests += 1
-        answer_bytes += _READ_ANSWER_SIZE
+        response_bytes += _READ_ANSWER_SIZE
         if block.table.has_bits:
             bits += block.count
-            answer_bytes += (block.count + 7) // 8
+            response_bytes += (block.count + 7) // 8
         else:
             registers += block.count
-            answer_bytes += block.count * 2
-    return Cost(requests, registers, bits, requests * _READ_REQUEST_SIZE, answer_bytes)
+            response_bytes += block.count * 2
+    return Cost(requests, registers, bits, requests * _READ_REQUEST_SIZE, response_bytes)
 
 
 def make_plan(fields: Sequence[WantedValue], options: Options, *, now_ns: int = 0) -> Plan:
-    """Lay the fewest blocks that read all fields.
+    """Plan the fewest blocks that read all fields.
 
-    Raises ValueError, for people, where that is impossible: limits out of range, a field beyond the table's
-    end, longer than a request may be, or inside a forbidden range; a group over two tables.
+    Raises ValueError with a user-facing message if a limit is out of range, if a field is beyond the end of
+    the table, longer than one request or in a forbidden range, or if a group spans two tables.
     """
     _check_options(options)
     atoms = tuple(sorted(_atoms(fields)))
@@ -289,20 +292,24 @@ def _check_options(options: Options) -> None:
 
 
 def _atoms(fields: Sequence[WantedValue]) -> list[_Atom]:
-    """Fields at the same place, or of one group, are one atom."""
-    places: dict[tuple[Table, int, int], list[int]] = {}
+    """Build atoms by merging fields that have the same address range or belong to the same group."""
+    columns_by_range: dict[tuple[Table, int, int], list[int]] = {}
     groups: dict[str, list[WantedValue]] = {}
     for field in fields:
         if field.group is None:
-            places.setdefault((field.table, field.start, field.start + field.count), []).append(field.column)
+            columns_by_range.setdefault((field.table, field.start, field.start + field.count), []).append(
+                field.column
+            )
         else:
             groups.setdefault(field.group, []).append(field)
-    atoms = [_Atom(table, start, end, tuple(columns)) for (table, start, end), columns in places.items()]
+    atoms = [
+        _Atom(table, start, end, tuple(columns)) for (table, start, end), columns in columns_by_range.items()
+    ]
     for name, members in groups.items():
         tables = {member.table for member in members}
         if len(tables) > 1:
-            found = ", ".join(sorted(table.name.lower().replace("_", " ") for table in tables))
-            raise ValueError(f"atomic group {name!r}: found {found}, expected all in one table")
+            table_names = ", ".join(sorted(table.name.lower().replace("_", " ") for table in tables))
+            raise ValueError(f"atomic group {name!r}: found {table_names}, expected all in one table")
         start = min(member.start for member in members)
         end = max(member.start + member.count for member in members)
         columns = tuple(member.column for member in sorted(members, key=lambda member: member.start))
@@ -330,10 +337,11 @@ def _overlaps(span: Span, table: Table, start: int, end: int) -> bool:
 def _lay(
     atoms: Sequence[_Atom], options: Options, *, holes: Sequence[Span], cuts: frozenset[tuple[int, int, int]]
 ) -> tuple[Block, ...]:
-    """From the left, each block as long as allowed.
+    """Pack atoms into blocks greedily from the lowest address, making each block as long as allowed.
 
-    This is the minimum: runs are disjoint and sorted, and every part of an allowed sequence of runs is
-    allowed (it is shorter, with fewer gaps), so a block that ends earlier never lets a later one end later.
+    The number of blocks is minimal: runs are disjoint and sorted, and every part of an allowed sequence of
+    runs is allowed (it is shorter, with fewer gaps), so ending a block earlier never lets a later one end
+    later.
     """
     barriers = (*options.forbidden, *holes)
     blocks: list[Block] = []
@@ -360,7 +368,7 @@ def _lay(
 def _runs(
     atoms: Sequence[_Atom], options: Options, cuts: frozenset[tuple[int, int, int]]
 ) -> list[list[_Atom]]:
-    """Atoms that overlap, together; one by one where together they exceed a request."""
+    """Group overlapping atoms into runs. A run that exceeds one request is split into single atoms."""
     runs: list[list[_Atom]] = []
     end = 0
     for atom in atoms:
@@ -381,7 +389,9 @@ def _parts(run: list[_Atom], options: Options) -> list[list[_Atom]]:
 def _may_join(
     first: _Atom, end: int, next_first: _Atom, next_end: int, options: Options, barriers: Sequence[Span]
 ) -> bool:
-    """Whether one request may read from `first` on to `next_end`, with a gap from `end` to `next_first`."""
+    """Return whether one request may span `first` to `next_end`, across the gap from
+    `end` to `next_first`.
+    """
     table, gap_end = first.table, next_first.start
     return (
         table == next_first.table

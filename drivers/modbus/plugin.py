@@ -1,4 +1,4 @@
-"""The parts of the Modbus driver, each imported when it is needed."""
+"""The plug-in entry point of the Modbus driver. Its components are imported on demand."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class ModbusPlugin(DriverPlugin):
-    """See `gateway.core.plugin`."""
+    """The Modbus driver plug-in; see `gateway.core.plugin`."""
 
     contract = 1
 

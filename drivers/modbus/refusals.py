@@ -1,4 +1,4 @@
-"""What a device's exception means in words, and which setting helps where one does."""
+"""Error messages for Modbus exception responses, with configuration hints where a setting can help."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ _OTHER_WRITES: Final[Mapping[int, str]] = MappingProxyType(
 
 
 def read_refused(code: int, table: Table) -> str:
-    """Why a table is not read, and what to do."""
+    """Describe a rejected read. For "illegal function", suggest the alternative table."""
     way_out = _OTHER_TABLES.get(table, "") if code == ExceptionCode.ILLEGAL_FUNCTION else ""
     return _said(code, way_out)
 
 
 def write_refused(code: int, request: bytes) -> str:
-    """Why a write was not done, and which setting does the same with another function."""
+    """Describe a rejected write and, if possible, suggest a setting that uses another function code."""
     function, count = request[0], int.from_bytes(request[3:5], "big")
     is_multiple = function in {FunctionCode.WRITE_MULTIPLE_COILS, FunctionCode.WRITE_MULTIPLE_REGISTERS}
     has_other = code == ExceptionCode.ILLEGAL_FUNCTION and not (is_multiple and count > 1)

@@ -1,7 +1,7 @@
-"""The registers of one unit of a server: points of the gateway, shown as they are when they are asked for.
+"""The register maps of a server unit, which expose the current values of gateway points.
 
-Kept as bytes that are made when a value changed, so that answering a request is a slice. Beside each item
-stands what reading it gets: data, or the exception that says why there is none.
+Values are encoded when they change, so a read request only takes a slice of bytes. Each register or bit also
+has a state: it has data, or an exception code that explains why not.
 """
 
 from __future__ import annotations
@@ -30,37 +30,37 @@ from gateway.core.quality import (
 from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.point_in_time import Look
 
-_PAGE_SHIFT: Final = 7  # a page of 128 items: a request looks at few
-_SHOWN: Final = 1  # anything above is an exception code, shifted
+_PAGE_SHIFT: Final = 7  # pages of 128 items, so that a request checks only a few
+_SHOWN: Final = 1  # state of an item with data; higher states are shifted exception codes
 _CODE_SHIFT: Final = 1
 
 
 class Served(msgspec.Struct, frozen=True, kw_only=True):
-    """One point in one table."""
+    """A point exposed in one table of a server."""
 
     point: Point
     layout: Layout
     column: int
     table: Table
     field: Field
-    sentinel: bytes | None = None  # shown in place of a bad value; None: an exception
-    holds: bool = False  # a bad value leaves the last good one in place, as its quality register tells
+    sentinel: bytes | None = None  # returned instead of a bad value; None: respond with an exception
+    holds: bool = False  # keep the last good value when it turns bad; the quality register indicates this
     quality_at: int | None = None  # a register of the same table: 0 good, 1 uncertain, 2 bad
     is_writable: bool = False
 
     @property
     def start(self) -> int:
-        """Its first item."""
+        """The address of the point's first register or bit."""
         return self.field.start
 
     @property
     def end(self) -> int:
-        """The item behind it."""
+        """The first address after the point."""
         return self.field.start + self.field.count
 
 
 class Write(NamedTuple):
-    """One value that a client wants written."""
+    """A client's request to write one value to a point."""
 
     point: Point
     value: Value
@@ -73,9 +73,9 @@ class _Item:
         self.served = served
         self.pack: Pack = compile_pack(served.field)
         self.mask = wire_mask(served.field)
-        self.code = ExceptionCode.SERVER_DEVICE_FAILURE << _CODE_SHIFT  # nothing was read yet
+        self.code = ExceptionCode.SERVER_DEVICE_FAILURE << _CODE_SHIFT  # no value has been read yet
         self.shown = b""
-        self.is_now = False  # what is shown is the value as it is, not one held or a sentinel
+        self.is_now = False  # whether the exposed bytes are the current value, not a held value or sentinel
 
 
 class _Group:
@@ -85,7 +85,7 @@ class _Group:
 
     def __init__(self, layout: Layout, stale_ns: int) -> None:
         self.layout = layout
-        self.stale_ns = stale_ns  # how old it may be; 0: any age
+        self.stale_ns = stale_ns  # maximum age of the values; 0: unlimited
         self.is_old = False
         self.items: list[_Item] = []
         self.change = -1
@@ -94,7 +94,10 @@ class _Group:
 
 
 class RegisterMap:
-    """One table of one unit. Raises nothing: a span that is not served is an exception code."""
+    """One table of one server unit.
+
+    Access to unserved addresses returns an exception code rather than raising.
+    """
 
     def __init__(
         self,
@@ -104,21 +107,22 @@ class RegisterMap:
         fills_gaps: bool = False,
         stale_ns: Mapping[Layout, int] | None = None,
     ) -> None:
-        """`fills_gaps`: what lies between served items reads as 0, for clients that read in blocks.
+        """Build the map.
 
-        `stale_ns`: how old what was read of a layout may be; it is stale then, whatever its quality says.
+        With `fills_gaps`, addresses between served items read as 0, for clients that read in blocks.
+        `stale_ns` is the age per layout after which its values are stale, regardless of their quality.
         """
         self._stale_ns: Final = stale_ns or {}
         self._table: Final = table
-        items = sorted((_Item(one) for one in served), key=lambda item: item.served.start)
+        items = sorted((_Item(entry) for entry in served), key=lambda item: item.served.start)
         self._items: Final = items
         ends = [item.served.end for item in items]
         ends += [at + 1 for item in items if (at := item.served.quality_at) is not None]
         self._size: Final = max(ends, default=0)
         self._width: Final = 1 if table.has_bits else 2
         self._data: Final = bytearray(self._size * self._width)
-        self._states: Final = bytearray(self._size)  # by item
-        self._owners: dict[int, list[_Item]] = {}  # of registers that several items share
+        self._states: Final = bytearray(self._size)  # state of each register or bit
+        self._owners: dict[int, list[_Item]] = {}  # address → the items that share this register
         self._pages: dict[int, list[_Group]] = {}
         if fills_gaps and items:
             first = items[0].served.start
@@ -126,11 +130,11 @@ class RegisterMap:
         self._lay()
 
     def __len__(self) -> int:
-        """Points in it."""
+        """Return the number of points in the map."""
         return len(self._items)
 
     def points(self) -> list[Served]:
-        """What is in it, by address."""
+        """Return the served points in address order."""
         return [item.served for item in self._items]
 
     def _lay(self) -> None:
@@ -154,12 +158,14 @@ class RegisterMap:
 
     # Reading
 
-    def read(self, start: int, count: int, look: Look, now_ns: int) -> bytes | bytearray | ExceptionCode:
-        """The items' bytes as they are now: two for a register, one (0 or 1) for a coil."""
+    def read(
+        self, start: int, count: int, get_snapshot: Look, now_ns: int
+    ) -> bytes | bytearray | ExceptionCode:
+        """Return the current data, two bytes per register or one (0 or 1) per coil, or an exception code."""
         end = start + count
         if end > self._size:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
-        self._look(start, end, look, now_ns)
+        self._look(start, end, get_snapshot, now_ns)
         if self._states.count(_SHOWN, start, end) != count:
             states = self._states[start:end]
             if not min(states):
@@ -167,10 +173,10 @@ class RegisterMap:
             return ExceptionCode(max(states) >> _CODE_SHIFT)
         return self._data[start * self._width : end * self._width]
 
-    def _look(self, start: int, end: int, look: Look, now_ns: int) -> None:
+    def _look(self, start: int, end: int, get_snapshot: Look, now_ns: int) -> None:
         for page in range(start >> _PAGE_SHIFT, (end - 1 >> _PAGE_SHIFT) + 1):
             for group in self._pages.get(page, ()):
-                snapshot = look(group.layout)
+                snapshot = get_snapshot(group.layout)
                 is_old = _is_old(group, snapshot, now_ns)
                 if snapshot.change != group.change or is_old is not group.is_old:
                     self._refresh(group, snapshot, is_old=is_old)
@@ -184,21 +190,21 @@ class RegisterMap:
             column = item.served.column
             value = values[column]
             now = quality[column] if isinstance(quality, tuple) else quality
-            then = quality_before[column] if isinstance(quality_before, tuple) else quality_before
-            if is_new or now != then or value is not before[column]:
+            previous = quality_before[column] if isinstance(quality_before, tuple) else quality_before
+            if is_new or now != previous or value is not before[column]:
                 self._show(item, value, worst(now, UNCERTAIN | STALE) if is_old else now)
         group.change, group.values, group.quality = snapshot.change, values, quality
 
     def _show(self, item: _Item, value: Value, quality: Quality) -> None:
         served = item.served
-        # An old value is not shown as if it were fresh: only a quality register can tell.
+        # Without a quality register a stale value would look fresh, so treat it as bad.
         is_unmarked = quality & STALE and served.quality_at is None
         if quality & BAD or value is None or is_unmarked:
             self._show_bad(item, quality)
         else:
             try:
                 data = item.pack(value)
-            except ValueError:  # the register cannot hold it: no register shows another number
+            except ValueError:  # the value does not fit: report it as bad rather than expose a wrong number
                 self._show_bad(item, BAD)
                 quality = BAD
             else:
@@ -220,10 +226,10 @@ class RegisterMap:
             item.code = _SHOWN
             self._put(item, served.sentinel)
         else:
-            gone = quality & (COMM_LOST | NOT_YET_READ | STALE)
+            is_unreachable = quality & (COMM_LOST | NOT_YET_READ | STALE)
             code = (
                 ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND
-                if gone
+                if is_unreachable
                 else ExceptionCode.SERVER_DEVICE_FAILURE
             )
             item.code = code << _CODE_SHIFT
@@ -234,7 +240,7 @@ class RegisterMap:
         if self._table.has_bits:
             bits = int.from_bytes(data, "little")
             self._data[served.start : served.end] = bytes(
-                [bits >> place & 1 for place in range(served.field.count)]
+                [bits >> position & 1 for position in range(served.field.count)]
             )
             return
         at = served.start * 2
@@ -248,23 +254,28 @@ class RegisterMap:
         served = item.served
         code = item.code
         if item.mask:
-            code = max(one.code for one in self._owners[served.start])
+            code = max(owner.code for owner in self._owners[served.start])
         self._states[served.start : served.end] = bytes((code,)) * (served.end - served.start)
 
     # Writing
 
     def writes(
-        self, start: int, data: bytes, decode: Callable[[Served, bytes], Value], look: Look, now_ns: int
+        self,
+        start: int,
+        data: bytes,
+        decode: Callable[[Served, bytes], Value],
+        get_snapshot: Look,
+        now_ns: int,
     ) -> list[Write] | ExceptionCode:
-        """What a client wants: `data` as `read` gives it. All of the items must be writable, and whole.
+        """Convert a client's write to point writes, or return an exception code. `data` is in `read` format.
 
-        A register that several points share becomes a write of those whose bits change, and of those whose
-        bits are not known now. What stands for no value is None: a client that reads a block, changes a part
-        and writes all of it back must not make it one.
+        All affected points must be writable and completely covered. In a shared register, only points whose
+        bits change or are currently unknown are written. A sentinel becomes None, so that a client that
+        reads, modifies and writes back a block cannot turn it into a real value.
         """
         end = start + len(data) // self._width
-        self._look(start, min(end, self._size), look, now_ns)
-        found: list[Write] = []
+        self._look(start, min(end, self._size), get_snapshot, now_ns)
+        point_writes: list[Write] = []
         covered = start
         for item in self._items:
             served = item.served
@@ -273,15 +284,15 @@ class RegisterMap:
             if served.start < start or served.end > end or served.start > covered or not served.is_writable:
                 return ExceptionCode.ILLEGAL_DATA_ADDRESS
             covered = served.end
-            own = data[(served.start - start) * self._width : (served.end - start) * self._width]
+            item_data = data[(served.start - start) * self._width : (served.end - start) * self._width]
             if item.mask:
-                word = int.from_bytes(own, "big") & item.mask
+                word = int.from_bytes(item_data, "big") & item.mask
                 if item.is_now and word == int.from_bytes(item.shown, "big"):
                     continue
-                own = word.to_bytes(2, "big")
-            value = None if own == served.sentinel else decode(served, own)
-            found.append(Write(served.point, value))
-        return found if covered == end else ExceptionCode.ILLEGAL_DATA_ADDRESS
+                item_data = word.to_bytes(2, "big")
+            value = None if item_data == served.sentinel else decode(served, item_data)
+            point_writes.append(Write(served.point, value))
+        return point_writes if covered == end else ExceptionCode.ILLEGAL_DATA_ADDRESS
 
 
 def _is_old(group: _Group, snapshot: Snapshot, now_ns: int) -> bool:
@@ -290,17 +301,17 @@ def _is_old(group: _Group, snapshot: Snapshot, now_ns: int) -> bool:
 
 
 def overlap(served: Sequence[Served]) -> tuple[Served, Served] | None:
-    """Two points that want the same item of one table; None where none do."""
-    taken: dict[tuple[Table, int], list[tuple[int, Served]]] = {}
-    for one in served:
-        mask = one.field.mask or 0xFFFF
-        places = [(at, mask) for at in range(one.start, one.end)]
-        if one.quality_at is not None:
-            places.append((one.quality_at, 0xFFFF))
-        for at, bits in places:
-            others = taken.setdefault((one.table, at), [])
+    """Return two points that occupy the same register bits or coil, or None if there is no overlap."""
+    occupied: dict[tuple[Table, int], list[tuple[int, Served]]] = {}
+    for entry in served:
+        mask = entry.field.mask or 0xFFFF
+        addresses = [(at, mask) for at in range(entry.start, entry.end)]
+        if entry.quality_at is not None:
+            addresses.append((entry.quality_at, 0xFFFF))
+        for at, bits in addresses:
+            others = occupied.setdefault((entry.table, at), [])
             for other_bits, other in others:
                 if other_bits & bits:
-                    return other, one
-            others.append((bits, one))
+                    return other, entry
+            others.append((bits, entry))
     return None

@@ -1,4 +1,4 @@
-"""What waits to be asked on one link: commands first, then who a device is, then the reads of scans."""
+"""The request queue of one link: commands first, then device identification, then scan reads."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ from drivers.modbus.transport import AnySession
 from gateway.core.bounded import Level
 from gateway.core.ports import Sink
 
-HURRIED_WAIT_NS: Final = 2_000_000  # how long a continuous scan lets a command go first, before asking again
+HURRIED_WAIT_NS: Final = 2_000_000  # how long a continuous scan yields to a command before checking again
 
 
 class Link(enum.Enum):
-    """What may be sent on it now."""
+    """The connection state of a link, which determines whether requests can be sent."""
 
-    LOST = "lost"  # there is no connection, nor can one be made: all values are bad
+    LOST = "lost"  # no connection can be established; all values are bad
     UP = "up"
-    BETWEEN = "between"  # one connection is gone, as peers close them, and the next one is not there yet
-    STOPPING = "stopping"  # we close it, which says nothing about the devices
+    BETWEEN = "between"  # reconnecting after a routine close
+    STOPPING = "stopping"  # closed by the gateway, which implies nothing about the devices
 
-    def __init__(self, word: str) -> None:
-        self.is_kept: Final = word in {"up", "between"}
-        """Whether what waits will be sent."""
+    def __init__(self, value: str) -> None:
+        self.is_kept: Final = value in {"up", "between"}
+        """Whether queued requests will still be sent in this state."""
 
 
 class RequestQueue:
-    """Of one link. What `fill` hands to the session is sent by the pump right after."""
+    """The request queue of one link. `fill` passes requests to the session, and the pump then sends them."""
 
     def __init__(
         self,
@@ -46,20 +46,22 @@ class RequestQueue:
         dropped: Callable[[ReadJob], None],
         renew: Callable[[str], None],
     ) -> None:
-        """`changed()`: something else is due first. `dropped(job)`: of a scan that was given up meanwhile.
+        """Initialise the queue.
 
-        `renew(reason)`: replace the connection before anything else is sent.
+        `changed()` is called when the next deadline changes, and `dropped(job)` for a job whose scan has been
+        aborted. `renew(reason)` must replace the connection before anything else is sent.
         """
         self.link = Link.LOST
         self.urgent: Final = CommandRequests()
         self.inquiries: Final[deque[IdentityInquiry]] = deque()  # at most one for each device
-        self.witness: Device | None = None  # asked next, to learn whether anything is answered
-        self.not_before_ns = 0  # the gap behind the last answer, or the pause behind connecting
+        self.witness: Device | None = None  # device to query next, to test whether the connection works
+        self.not_before_ns = 0  # end of the gap after the last response, or of the pause after connecting
         self._reads: deque[ReadJob] = deque()
-        self._later: deque[tuple[int, ReadJob]] = deque()  # all wait equally long, so it is sorted
-        self.are_reads_held = False  # scans wait while something is tried; commands do not
+        # delayed retries; sorted, because all have the same delay
+        self._later: deque[tuple[int, ReadJob]] = deque()
+        self.are_reads_held = False  # pauses scans, but not commands, during a parallelism probe
         self._is_gap_awaited = False
-        self._resume_ns = 0  # when to go on with continuous reads that let a command go first; 0: none waits
+        self._resume_ns = 0  # when to resume continuous reads that yielded to a command; 0: none are waiting
         self._session: Final = session
         self._sink: Final = sink
         self._connections: Final = connections
@@ -70,11 +72,11 @@ class RequestQueue:
         self._renew: Final = renew
 
     def __bool__(self) -> bool:
-        """Whether anything waits for a connection."""
+        """Return whether any request is waiting to be sent."""
         return bool(self._reads or self.urgent or self.inquiries or self.witness)
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the depths and limits of the read, command and in-flight queues."""
         reads = len(self._reads) + len(self._later) + len(self.inquiries)
         return (
             READS.at(reads, self._reads_max),
@@ -83,19 +85,22 @@ class RequestQueue:
         )
 
     def put(self, jobs: Iterable[ReadJob]) -> None:
-        """Behind the others."""
+        """Append jobs to the end of the queue."""
         self._reads.extend(jobs)
 
     def put_first(self, jobs: Sequence[ReadJob]) -> None:
-        """Before the others, in their order."""
+        """Insert jobs at the front of the queue, preserving their order."""
         self._reads.extendleft(reversed(jobs))
 
     def put_later(self, jobs: Iterable[ReadJob], at_ns: int) -> None:
-        """Once a busy device had some time."""
+        """Queue jobs for a retry at `at_ns`, to give a busy device time."""
         self._later.extend([(at_ns, job) for job in jobs])
 
     def take_reads(self) -> list[ReadJob]:
-        """All of them: nobody is there who could answer."""
+        """Remove and return all queued reads, and discard identification requests.
+
+        Used when the link is lost.
+        """
         self.inquiries.clear()
         waiting = [*self._reads, *(job for _due, job in self._later)]
         self._reads.clear()
@@ -103,13 +108,13 @@ class RequestQueue:
         return waiting
 
     def on_deadline(self, now_ns: int) -> None:
-        """What waited for its time joins the others."""
+        """Move delayed jobs that are due to the read queue."""
         self._resume_ns = 0
         while self._later and self._later[0][0] <= now_ns:
             self._reads.append(self._later.popleft()[1])
 
     def deadline_ns(self) -> int | None:
-        """When `on_deadline` and `fill` want to be called."""
+        """Return when `on_deadline` and `fill` should next be called, or None."""
         deadline_ns = self._later[0][0] if self._later else None
         if self._is_gap_awaited:
             gap_ns = self.not_before_ns
@@ -119,35 +124,35 @@ class RequestQueue:
         return deadline_ns
 
     def fill(self, now_ns: int) -> None:
-        """Hand out as many requests as the link takes."""
+        """Pass as many queued requests to the session as it has capacity for."""
         session, urgent, reads = self._session, self.urgent, self._reads
         is_early = now_ns < self.not_before_ns
         self._is_gap_awaited = is_early and bool(reads or urgent or self.inquiries)
         if is_early:
             self._changed()
             return
-        # What a connection ended under goes first on the next one: it may end behind one answer, too.
+        # A read interrupted by a close goes first, since this connection may also close after one response.
         is_read_first = bool(reads) and reads[0].was_cut
         is_hurried = self._sink.is_hurried()
-        room = session.capacity()
-        while room > 0 and self.link is Link.UP:
+        capacity = session.capacity()
+        while capacity > 0 and self.link is Link.UP:
             if urgent.waiting and not is_read_first:
                 if self._is_near_end():
                     return
                 if (request := urgent.take(now_ns)) is not None:
                     request.sent_ns = now_ns
-                    room -= 1
+                    capacity -= 1
                     session.request(
                         request.unit, request.pdu, token=request, timeout_ns=self._timeout_ns, now_ns=now_ns
                     )
             elif self.witness is not None:
                 device, self.witness = self.witness, None
                 self._ask(device, device.question(), device, now_ns)
-                room -= 1
+                capacity -= 1
             elif self.inquiries:
                 inquiry = self.inquiries.popleft()
                 self._ask(inquiry.device, inquiry.request(), inquiry, now_ns)
-                room -= 1
+                capacity -= 1
             elif reads and not self.are_reads_held:
                 if is_hurried and reads[0].scan.is_continuous:
                     self._resume_ns = now_ns + HURRIED_WAIT_NS
@@ -159,7 +164,7 @@ class RequestQueue:
                     self._dropped(job)
                     continue
                 device, job.sent_ns = job.scan.device, now_ns
-                room -= 1
+                capacity -= 1
                 session.request(
                     device.unit, job.block.pdu, token=job, timeout_ns=device.timeout_ns, now_ns=now_ns
                 )
@@ -170,7 +175,10 @@ class RequestQueue:
         self._session.request(device.unit, pdu, token=token, timeout_ns=device.timeout_ns, now_ns=now_ns)
 
     def _is_near_end(self) -> bool:
-        """Where a write meets the end of a connection nobody knows whether it was carried out: renew it."""
+        """Return whether the peer is about to close the connection, and renew it if it is idle.
+
+        A write that coincides with the close would have an unknown outcome.
+        """
         if self._connections is None or not self._connections.is_near_end:
             return False
         if not self._session.in_flight:

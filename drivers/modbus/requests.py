@@ -1,4 +1,4 @@
-"""Requests for commands, which go out before any read, and how many of them and of reads may wait."""
+"""The queue of command requests, which are sent before any read, and the limits of the link's queues."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from typing import Final, TypeAlias
 from drivers.modbus.wire.client import Event, Lost
 from gateway.core.bounded import Bound, Level
 
-URGENT_MAX: Final = 256  # requests for commands waiting at once; more are rejected
+URGENT_MAX: Final = 256  # maximum number of queued command requests; more are rejected
 
 _READS: Final = frozenset({1, 2, 3, 4})  # function codes
 
 Reply: TypeAlias = Event | None
-"""What became of a request; None: its time ran out before it was sent."""
+"""The result of a request; None if its deadline passed before it was sent."""
 
 
 class Request:
-    """One request for a command: goes out before any read that has not."""
+    """One request of a command. It is sent before any queued read."""
 
     __slots__ = ("answer", "deadline_ns", "pdu", "sent_ns", "unit", "was_cut")
 
@@ -28,38 +28,38 @@ class Request:
         self.deadline_ns = deadline_ns
         self.answer = answer
         self.sent_ns = 0
-        self.was_cut = False  # a connection was closed instead of an answer to it
+        self.was_cut = False  # the peer closed the connection instead of responding to this request
 
 
 class CommandRequests:
-    """The requests for commands of one link: first come, first sent."""
+    """The FIFO queue of command requests of one link."""
 
     def __init__(self) -> None:
         self.waiting: deque[Request] = deque()
-        self._asked: set[Request] = set()  # those without an answer, waiting and sent
+        self._asked: set[Request] = set()  # all unanswered requests, queued or sent
         self._refused = 0
 
     def __bool__(self) -> bool:
-        """Whether any waits."""
+        """Return whether any request is queued."""
         return bool(self.waiting)
 
     def has_room(self) -> bool:
-        """Whether one more may wait; counted where not."""
+        """Return whether another request can be queued. If not, count a rejection."""
         is_full = len(self.waiting) >= URGENT_MAX
         self._refused += is_full
         return not is_full
 
     def add(self, unit: int, pdu: bytes, deadline_ns: int) -> asyncio.Future[Reply]:
-        """One more waits; its answer."""
-        answer: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
-        one = Request(unit=unit, pdu=pdu, deadline_ns=deadline_ns, answer=answer)
-        self._asked.add(one)
-        answer.add_done_callback(lambda _answer: self._asked.discard(one))
-        self.waiting.append(one)
-        return answer
+        """Queue a request and return a future for its reply."""
+        future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
+        request = Request(unit=unit, pdu=pdu, deadline_ns=deadline_ns, answer=future)
+        self._asked.add(request)
+        future.add_done_callback(lambda _future: self._asked.discard(request))
+        self.waiting.append(request)
+        return future
 
     def again(self, request: Request, *, was_sent: bool) -> bool:
-        """The connection was closed under it: ask again on the next one, where that can do no harm."""
+        """Requeue a request lost with its connection if that is safe, and return whether it was requeued."""
         if was_sent and (request.was_cut or request.pdu[0] not in _READS):
             return False
         request.was_cut = request.was_cut or was_sent
@@ -67,7 +67,7 @@ class CommandRequests:
         return True
 
     def take(self, now_ns: int) -> Request | None:
-        """The next to send; None where none is worth it any more."""
+        """Dequeue the next request that is neither done nor expired, or return None."""
         while self.waiting:
             request = self.waiting.popleft()
             if request.answer.done():
@@ -78,21 +78,21 @@ class CommandRequests:
         return None
 
     def fail(self) -> None:
-        """The link is gone: what waits is not sent."""
+        """Fail all queued requests as unsent because the link is lost."""
         for request in self.waiting:
             if not request.answer.done():
                 request.answer.set_result(Lost(request, was_sent=False))
         self.waiting.clear()
 
     def forget(self) -> None:
-        """The driver ends: nobody will answer what was sent."""
+        """Fail all queued and sent requests because the driver is stopping."""
         self.fail()
         for request in self._asked:
             if not request.answer.done():
                 request.answer.set_result(Lost(request, was_sent=True))
 
     def level(self) -> Level:
-        """How many wait."""
+        """Return the queue's depth, limit and rejection count."""
         return URGENT.at(len(self.waiting), URGENT_MAX, self._refused)
 
 

@@ -1,4 +1,4 @@
-"""From raw numbers to engineering values, and back: a line, a table, or a power of ten from the device."""
+"""Scaling between raw and engineering values: linear, by table, or by a power of ten read from the device."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ POWER_MAX: Final = 10  # SunSpec Information Model Specification, sunssf: -10 to
 
 
 class Scale(msgspec.Struct, frozen=True):
-    """Engineering value = (raw * numerator + shift) / denominator, all whole numbers.
+    """A linear scale: engineering value = (raw * numerator + shift) / denominator, with integer terms.
 
-    Kept as a fraction, so that 3 * 0.1 is 0.3 and the ends of a two-point scale are met exactly.
+    Using a fraction makes 3 * 0.1 equal 0.3 and maps the ends of a two-point scale exactly.
     """
 
     numerator: int
@@ -28,12 +28,18 @@ class Scale(msgspec.Struct, frozen=True):
 
     @classmethod
     def from_factor(cls, factor: float, offset: float = 0.0) -> Scale:
-        """Engineering value = raw * factor + offset. Raises ValueError when not finite, or factor 0."""
+        """Create the scale raw * factor + offset.
+
+        Raises ValueError if a number is not finite or `factor` is 0.
+        """
         return cls._of(_exact("factor", factor), _exact("offset", offset))
 
     @classmethod
     def from_points(cls, raw: tuple[float, float], eu: tuple[float, float]) -> Scale:
-        """The line through (raw[0], eu[0]) and (raw[1], eu[1]). Raises ValueError where there is none."""
+        """Create the linear scale through (raw[0], eu[0]) and (raw[1], eu[1]).
+
+        Raises ValueError if ends coincide.
+        """
         raw_low, raw_high = (_exact("raw", value) for value in raw)
         eu_low, eu_high = (_exact("eu", value) for value in eu)
         if raw_low == raw_high or eu_low == eu_high:
@@ -50,18 +56,18 @@ class Scale(msgspec.Struct, frozen=True):
 
     @property
     def is_whole(self) -> bool:
-        """Whether whole raw values stay whole."""
+        """Whether integer raw values scale to integers."""
         return self.denominator == 1
 
     def inverse(self, value: Fraction) -> Fraction:
-        """The exact raw value for an engineering value."""
+        """Return the exact raw value for an engineering value."""
         return (value * self.denominator - self.shift) / self.numerator
 
 
 class ScaleTable(msgspec.Struct, frozen=True):
-    """Straight lines between the points of a table; beyond its ends there is no value.
+    """A piecewise linear scale. Raw values outside the table have no valid engineering value.
 
-    Raw values ascend, engineering values only rise or only fall, so that each can be written back.
+    Raw values ascend and engineering values are strictly monotonic, so the scale can be inverted for writes.
     """
 
     raw: tuple[float, ...]
@@ -69,15 +75,18 @@ class ScaleTable(msgspec.Struct, frozen=True):
 
     @classmethod
     def from_points(cls, points: Sequence[tuple[float, float]]) -> ScaleTable:
-        """Points (raw, engineering value). Raises ValueError where they are no such table."""
+        """Create a table from (raw, engineering value) points.
+
+        Raises ValueError if they are not a valid table.
+        """
         if not 2 <= len(points) <= TABLE_POINTS_MAX:
             raise ValueError(f"scale: found {len(points)} points, expected 2 to {TABLE_POINTS_MAX}")
         raw = tuple(_exact("raw", point[0]) for point in points)
         eu = tuple(_exact("eu", point[1]) for point in points)
         for index in range(1, len(raw)):
             if raw[index] <= raw[index - 1]:
-                found = f"{points[index - 1][0]:g} before {points[index][0]:g}"
-                raise ValueError(f"scale: found raw {found}, expected ascending raw values")
+                description = f"{points[index - 1][0]:g} before {points[index][0]:g}"
+                raise ValueError(f"scale: found raw {description}, expected ascending raw values")
         rises = [after > before for before, after in pairwise(eu)]
         if len(set(eu)) != len(eu) or len(set(rises)) != 1:
             raise ValueError("scale: found values that rise and fall, or stay, expected one direction")
@@ -85,11 +94,11 @@ class ScaleTable(msgspec.Struct, frozen=True):
 
     @property
     def is_whole(self) -> bool:
-        """Never: between two points lies anything."""
+        """Always false, because interpolation can yield fractions."""
         return False
 
     def value(self, raw: float) -> float:
-        """The engineering value; the end's where `raw` is beyond it. Its points are met exactly."""
+        """Return the engineering value for `raw`, clamped to the table's ends. Table points map exactly."""
         index = bisect_right(self.raw, raw)
         if not index or index == len(self.raw):
             return self.eu[max(0, index - 1)]
@@ -99,7 +108,10 @@ class ScaleTable(msgspec.Struct, frozen=True):
         return eu_low + (raw - raw_low) * (self.eu[index] - eu_low) / (self.raw[index] - raw_low)
 
     def inverse(self, value: Fraction) -> Fraction:
-        """The exact raw value. Raises ValueError beyond the ends."""
+        """Return the exact raw value for an engineering value.
+
+        Raises ValueError if it is outside the table.
+        """
         low, high = sorted((self.eu[0], self.eu[-1]))
         if not low <= value <= high:
             raise ValueError(f"found {float(value):g}, expected {low:g} to {high:g}, as the table goes")
@@ -114,11 +126,11 @@ class ScaleTable(msgspec.Struct, frozen=True):
 class ScalePower(msgspec.Struct, frozen=True):
     """Engineering value = raw * 10 ** n, with n in a register of the device: a SunSpec scale factor."""
 
-    register: int  # protocol address, in the table of the value
+    register: int  # protocol address of the exponent, in the same table as the value
 
     @property
     def is_whole(self) -> bool:
-        """Not known before it is read."""
+        """Always false, because the exponent is unknown until it is read."""
         return False
 
 
@@ -128,31 +140,32 @@ _TENS: Final = tuple(10**power for power in range(POWER_MAX + 1))
 
 
 def by_power(raw: float, power: int) -> float:
-    """raw * 10 ** power, correctly rounded for whole raw values; 0.0 where the power is out of its range."""
+    """Return raw * 10 ** power, correctly rounded for integer raw values; 0.0 if `power` is out of range."""
     if not -POWER_MAX <= power <= POWER_MAX:
         return 0.0
     return raw / _TENS[-power] if power < 0 else float(raw * _TENS[power])
 
 
-def _exact(what: str, number: float) -> Fraction:
+def _exact(name: str, number: float) -> Fraction:
     if isinstance(number, bool) or not is_finite(number):
-        raise ValueError(f"scale: found {what} {shown(number)}, expected a finite number")
-    exact = Fraction(repr(number))  # the decimal number that was written, not its binary neighbour
+        raise ValueError(f"scale: found {name} {shown(number)}, expected a finite number")
+    exact = Fraction(repr(number))  # the decimal number as written, not its binary approximation
     if exact and not 1 / Fraction(SCALE_MAGNITUDE_MAX) <= abs(exact) <= SCALE_MAGNITUDE_MAX:
-        raise ValueError(f"scale: found {what} {number:g}, expected 0, or 1e-30 to 1e30 of either sign")
+        raise ValueError(f"scale: found {name} {number:g}, expected 0, or 1e-30 to 1e30 of either sign")
     return exact
 
 
 def is_finite(number: float) -> bool:
-    """Whether it is a number, neither infinite nor an integer beyond any float."""
+    """Return whether a number is finite and within the range of a float."""
     try:
         return math.isfinite(number)
     except OverflowError:
         return False
 
 
-def shown(number: int | float) -> str:  # noqa: PYI041 - spelled out, for only integers can be that long
-    """A number for an error message; Python refuses to print an integer of thousands of digits."""
+# int is explicit because only integers can be that long
+def shown(number: int | float) -> str:  # noqa: PYI041
+    """Format a number for an error message. Python cannot print an integer with thousands of digits."""
     return (
         repr(number) if isinstance(number, float) or is_finite(number) else "an integer of 309 digits or more"
     )

@@ -1,4 +1,4 @@
-"""One scan class of one device: its requests, and how their answers become one batch."""
+"""The read requests of one device's scan class, and the assembly of their responses into one batch."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Decode: TypeAlias = Callable[[bytes], tuple[tuple[Value, ...], Quality | tuple[Q
 
 
 class BlockRead:
-    """One request: its PDU, what it decodes to, and the columns of the layout these values belong to."""
+    """One read request: its PDU, its decoded values, and their columns in the layout."""
 
     __slots__ = ("_exact", "_lanes", "block", "columns", "decode", "pdu", "quality", "raw", "singles",
                  "unlike", "values")  # fmt: skip
@@ -32,24 +32,26 @@ class BlockRead:
         singles: tuple[int, ...] = (),
         lanes: Lanes | None = None,
     ) -> None:
-        """`singles`: places of float32 values as the device sent them, to be shown without false digits.
+        """Initialise the read.
 
-        `lanes`: where each value has bytes of its own, and differs if they do.
+        `singles` are the positions of unscaled float32 values, which are rounded to their shortest decimal
+        form. `lanes` is given if each value has its own bytes and changes whenever they do.
         """
-        self.block: Final = block  # as the planner made it
+        self.block: Final = block  # the planner's `Block`
         self.pdu: Final = pdu
         self.decode: Final = decode
         self.columns: Final = columns
         self.singles: Final = singles
         self._lanes: Final = lanes
-        self.unlike: tuple[Value, ...] | None = None  # as in `Batch`
-        self._exact: tuple[Value, ...] = ()  # as decoded, before false digits were taken off
+        # the previous values if all of them changed; see `Batch`
+        self.unlike: tuple[Value, ...] | None = None
+        self._exact: tuple[Value, ...] = ()  # the decoded values before float32 rounding
         self.raw = b""
         self.values: tuple[Value, ...] = ()
         self.quality: Quality | tuple[Quality, ...] = q.GOOD
 
     def take(self, data: bytes) -> None:
-        """An answer came. Equal bytes give the very same tuple, which later comparisons see by identity."""
+        """Decode a response. Unchanged bytes keep the same tuple, so later comparisons can use identity."""
         if data != self.raw:
             values, quality = self.decode(data)
             is_good = quality == 0 == self.quality
@@ -60,26 +62,28 @@ class BlockRead:
             self.raw = data
 
     def _shortened(self, values: tuple[Value, ...]) -> tuple[Value, ...]:
-        """Only what changed is worked on."""
+        """Round the float32 values to their shortest decimal form, reusing the results
+        for unchanged values.
+        """
         before, out = self._exact, list(values)
         if before:
-            shown = self.values
-            places = []
-            for place in self.singles:
-                if values[place] == before[place]:
-                    out[place] = shown[place]
-                elif values[place] is not None:
-                    places.append(place)
+            previous = self.values
+            positions = []
+            for position in self.singles:
+                if values[position] == before[position]:
+                    out[position] = previous[position]
+                elif values[position] is not None:
+                    positions.append(position)
         else:
-            places = [place for place in self.singles if values[place] is not None]
-        short = shortest_singles([cast("float", values[place]) for place in places])
-        for place, value in zip(places, short, strict=True):
-            out[place] = value
+            positions = [position for position in self.singles if values[position] is not None]
+        short = shortest_singles([cast("float", values[position]) for position in positions])
+        for position, value in zip(positions, short, strict=True):
+            out[position] = value
         self._exact = values
         return tuple(out)
 
     def fail(self, quality: Quality) -> None:
-        """No value could be read."""
+        """Set all values to None with `quality` after a failed read."""
         self.values = (None,) * len(self.columns)
         self.quality = quality
         self.unlike = None
@@ -88,18 +92,21 @@ class BlockRead:
 
 
 class Assembly:
-    """Answers of all blocks in, one batch out. Columns that no block reads keep the quality that says why."""
+    """Combines the values of all blocks into one batch.
+
+    Unread columns get a quality that gives the reason.
+    """
 
     def __init__(self, layout: Layout) -> None:
         self.layout: Final = layout
         self.blocks: tuple[BlockRead, ...] = ()
         self._missing: dict[int, Quality] = {}
-        self._is_whole = False  # the blocks in order are the layout in order
+        self._is_whole = False  # whether the concatenated blocks match the layout's columns exactly
         self._parts: list[tuple[Value, ...]] = []
         self._joined: tuple[Value, ...] = ()
 
     def set_blocks(self, blocks: Sequence[BlockRead], *, missing: dict[int, Quality]) -> None:
-        """Use these requests from now on; `missing`: columns that are not read, with their quality."""
+        """Replace the blocks. `missing` maps the columns that are not read to their quality."""
         self.blocks = tuple(blocks)
         self._missing = dict(missing)
         order = [column for block in blocks for column in block.columns]
@@ -107,7 +114,7 @@ class Assembly:
         self._parts = []
 
     def batch(self, *, received_ns: int, monotonic_ns: int) -> Batch:
-        """The scan as it stands after every block was taken or failed."""
+        """Build the batch after every block has been read or has failed."""
         blocks = self.blocks
         quality: Quality | tuple[Quality, ...]
         unlike: tuple[Value, ...] | None = None
@@ -116,7 +123,7 @@ class Assembly:
         elif len(blocks) == 1:
             block = blocks[0]
             values, quality, unlike = block.values, block.quality, block.unlike
-            block.unlike = None  # nobody else asks, and it holds memory
+            block.unlike = None  # not needed again; release the memory
         else:
             values, quality = self._joined_values(), self._joined_quality()
         return Batch(
@@ -129,7 +136,7 @@ class Assembly:
         )
 
     def lost(self, *, received_ns: int, monotonic_ns: int, quality: Quality) -> Batch:
-        """Nothing can be read: every point is bad, and no old value is shown."""
+        """Discard all values and return a batch in which every point has the bad `quality`."""
         for block in self.blocks:
             block.fail(quality)
         return Batch(
@@ -158,12 +165,12 @@ class Assembly:
         count = len(self.layout)
         values: list[Value] = [None] * count
         quality = [q.BAD | q.NOT_YET_READ] * count
-        for column, why in self._missing.items():
-            quality[column] = why
+        for column, missing_quality in self._missing.items():
+            quality[column] = missing_quality
         for block in self.blocks:
-            for column, value, own in zip(block.columns, block.values, _column(block), strict=True):
+            for column, value, value_quality in zip(block.columns, block.values, _column(block), strict=True):
                 values[column] = value
-                quality[column] = own
+                quality[column] = value_quality
         return tuple(values), tuple(quality)
 
 

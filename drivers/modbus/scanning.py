@@ -1,4 +1,6 @@
-"""The scans of one link: started on their schedule, put together, and made up for when a device is back."""
+"""Runs the scans of one link: starts them on schedule, delivers their batches and
+catches up after outages.
+"""
 
 from __future__ import annotations
 
@@ -19,12 +21,13 @@ from gateway.core.point import Layout
 from gateway.core.ports import Sink
 from gateway.pipeline.flow.schedule import ScanSchedule, on_grid
 
-_LOST_WAIT_NS: Final = 1_000_000_000  # how soon a device is asked again that is lost and not yet demoted
-_DOWN_WAIT_NS: Final = 500_000_000  # how soon a scan looks again whether its link is known to be down
+_LOST_WAIT_NS: Final = 1_000_000_000  # retry delay for a device that is lost but not yet demoted
+# interval at which a skipped scan checks whether its link is known to be down
+_DOWN_WAIT_NS: Final = 500_000_000
 
 
 class Scanning:
-    """Its owner hands it answers, and calls `start(schedule.due(now))` at the schedule's deadline."""
+    """Runs a link's scans. The driver passes it responses and calls `start(schedule.due(now))` when due."""
 
     def __init__(
         self,
@@ -37,17 +40,18 @@ class Scanning:
         clock: Clock,
         changed: Callable[[], None],
     ) -> None:
-        """`scans`: for each layout its scan, its period and its offset from the start, both in ns.
+        """Initialise scanning.
 
-        `changed()`: something else may be due first.
+        `scans` maps each layout to its scan, period and start offset, both in ns. `changed()` is called when
+        the next deadline may have changed.
         """
         self.scans: Final = tuple([scan for scan, _every, _offset in scans.values()])
         self.schedule: ScanSchedule[Scan] = ScanSchedule()
         self.points_read = 0
         self.paused_scans = 0
-        self._read: list[Batch] = []  # by scans that ended in this turn of the loop
-        self._ended: list[Scan] = []  # scans without a period, likewise: they pause together
-        self._following: list[Scan] = []  # that may start because others ended
+        self._read: list[Batch] = []  # batches of the scans that finished in this event loop iteration
+        self._ended: list[Scan] = []  # continuous scans that finished in this iteration; they pause together
+        self._following: list[Scan] = []  # scans that can start because others have finished
         self._times: Final = tuple(scans.values())
         self._units: Final[Mapping[str, Device]] = {scan.device.name: scan.device for scan in self.scans}
         for scan, every_ns, _offset in self._times:
@@ -61,7 +65,7 @@ class Scanning:
         self._changed: Final = changed
 
     def begin(self) -> None:
-        """All anew, from now on."""
+        """Reset the schedule and start it from the current time."""
         start_ns = on_grid(self._clock.monotonic_ns())
         self.schedule = ScanSchedule()
         self._read, self._ended, self._following = [], [], []
@@ -69,7 +73,7 @@ class Scanning:
             self.schedule.add(scan, group=scan.device.name, every_ns=every_ns, first_ns=start_ns + offset_ns)
 
     def overruns(self) -> dict[str, int]:
-        """Scans left out because the one before was still running, by device."""
+        """Return, per device, the number of scans skipped because the previous one was still running."""
         counts: dict[str, int] = {}
         for entry in self.schedule.entries():
             name = entry.key.device.name
@@ -79,7 +83,8 @@ class Scanning:
     def start(self, due: list[Scan], now_ns: int) -> None:
         if not due:
             return
-        is_blocked, is_hurried = self._sink.is_blocked(), self._sink.is_hurried()  # for all in this turn
+        # checked once for all due scans
+        is_blocked, is_hurried = self._sink.is_blocked(), self._sink.is_hurried()
         while due:
             scan = due.pop()
             health = scan.device.health
@@ -98,7 +103,7 @@ class Scanning:
                 jobs = scan.start(now_ns)
                 if jobs:
                     self._queue.put(jobs)
-                else:  # every address of it is refused
+                else:  # the device rejects all addresses of this scan
                     self._complete(scan, now_ns, defer_ns=_DOWN_WAIT_NS)
             if self._following:
                 due += self._following
@@ -106,7 +111,7 @@ class Scanning:
         self._hand_over()
 
     def go_on(self) -> None:
-        """Hand over what was read, and start what may start because of it: once for all of this turn."""
+        """Deliver finished batches and start the scans that were waiting. Call once per group of events."""
         self._hand_over()
         if self._ended:
             ended, self._ended = self._ended, []
@@ -116,18 +121,21 @@ class Scanning:
             self._changed()
         if self._following:
             due, self._following = self._following, []
-            due.reverse()  # those that ended first begin first
+            due.reverse()  # scans that finished first restart first
             self.start(due, self._clock.monotonic_ns())
 
     def _hand_over(self) -> None:
-        if len(self._read) == 1:  # as always with one request at a time
+        if len(self._read) == 1:  # always the case with one request in flight
             self._sink.put(self._read.pop())
         elif self._read:
             batches, self._read = self._read, []
             self._sink.put_all(batches)
 
     def _leave_out(self, scan: Scan, now_ns: int) -> None:
-        """There is no link: the scan is made up for once there is. Say so, when the first attempt is over."""
+        """Skip a scan until the link is back.
+
+        Report its points as lost once a connection attempt has failed.
+        """
         if self._endpoint.state is not LinkState.UP and self._endpoint.last_error:
             self.tell_lost(scan, self._endpoint.last_error)
         scan.is_owed = True
@@ -135,19 +143,19 @@ class Scanning:
         self._done(scan, now_ns, defer_ns=_DOWN_WAIT_NS, again_ns=again_ns)
 
     def make_up(self, scans: Iterable[Scan], now_ns: int) -> None:
-        """What was left out or shown as lost is read now, not at its next slot, which may be in hours."""
+        """Run skipped or lost scans now instead of at their next slot, which may be hours away."""
         for scan in scans:
             if scan.is_owed:
                 self.start(self.schedule.hasten(scan), now_ns)
 
     def read_now(self, scans: Iterable[Scan], now_ns: int) -> None:
-        """Out of turn."""
+        """Run the scans immediately, outside their schedule."""
         for scan in scans:
             scan.is_owed = True
         self.make_up(scans, now_ns)
 
     def take(self, job: ReadJob, event: Event, now_ns: int) -> None:
-        """An answer, or what came instead. `go_on` after the last of several."""
+        """Handle a response or failure for a job. Call `go_on` after the last event of a group."""
         verdict = job.scan.take(job, event, now_ns)
         if verdict.is_complete:
             self._complete(job.scan, now_ns)
@@ -166,16 +174,16 @@ class Scanning:
 
     def _complete(self, scan: Scan, now_ns: int, *, defer_ns: int = 0) -> None:
         scan.finish()
-        has_turned = False  # its device's counter froze, or moves again
-        if not self._queue.link.is_kept:  # the link went away under it, which was told
+        has_turned = False  # whether the device's counter has just frozen or resumed
+        if not self._queue.link.is_kept:  # the link was lost during the scan, which has already been reported
             scan.settle()
-        elif scan.aborted:  # what was read before the silence is as good as the device
+        elif scan.aborted:  # the device stopped responding: discard the partial results too
             scan.settle()
             self.tell_lost(scan, scan.device.health.reason)
             if scan.device.counter is not None:
                 scan.device.counter.lost()
         else:
-            # The time of the first answer: with several requests no value is shown fresher than it is.
+            # Use the time of the first response, so that no value appears fresher than it is.
             first_ns = scan.first_ns or now_ns
             received_ns = self._clock.wall_ns() - (self._clock.monotonic_ns() - first_ns)
             batch = scan.assembly.batch(received_ns=received_ns, monotonic_ns=first_ns)
@@ -201,18 +209,18 @@ class Scanning:
             self._ended.append(scan)
         else:
             self._done(scan, now_ns, defer_ns=defer_ns, again_ns=again_ns)
-        if has_turned:  # its other scans show it now, not at their next slots
+        if has_turned:  # update the device's other scans now, not at their next slots
             for other in scan.device.scans:
                 other.is_owed |= other is not scan
             self.make_up(scan.device.scans, now_ns)
 
     def _judge(self, scan: Scan, now_ns: int) -> int | None:
-        """A device goes away or is back: so do the points of its other scans. When to try this one again."""
+        """Apply a device's loss or recovery to all its scans. Return when to retry this scan, or None."""
         device = scan.device
         if not scan.aborted:
             device.back()
             self.make_up(device.scans, now_ns)
-            # Where one comes back others may: one is tried, and if it answers it is the turn of the next.
+            # Other devices may have recovered too: try one, and if it responds, the next.
             away = next((mate for mate in self._units.values() if mate.is_away), None)
             if away is not None:
                 away.link_back()
@@ -237,7 +245,7 @@ class Scanning:
             return
         scan.is_lost_told = True
         scan.device.health.reason = reason
-        self._hand_over()  # what was read before
+        self._hand_over()  # deliver earlier batches first
         batch = scan.assembly.lost(
             received_ns=self._clock.wall_ns(),
             monotonic_ns=self._clock.monotonic_ns(),

@@ -1,4 +1,4 @@
-"""A Modbus server in front of the gateway's points: it shows the last values, and writes become commands."""
+"""A Modbus server for the gateway's points. Reads return the latest values, and writes become commands."""
 
 from __future__ import annotations
 
@@ -30,73 +30,73 @@ from gateway.core.tasks import Launch
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.point_in_time import Look
 
-# Limit (Listeners): Points that one request to the Modbus server writes.
+# Limit (Listeners): Points written by one request to the Modbus server.
 # Beyond: Exception 3; nothing is written.
 WRITES_MAX: Final = 64
 AnySession: TypeAlias = ServerSession | LineServerSession
 
 
 class Permission(msgspec.Struct, frozen=True):
-    """What somebody at the other end may do."""
+    """The access rights of a client."""
 
     reads: bool = True
     writes: bool = True
 
 
 class ServedUnit:
-    """The register maps of one unit, and how to read back what is written to them."""
+    """The register maps of one unit, and the decoders for values that clients write."""
 
     def __init__(self, maps: Mapping[Table, RegisterMap], decoders: Mapping[Served, Decoder]) -> None:
         self.maps: Final = maps
         self._decoders: Final = decoders
 
     def decode(self, served: Served, data: bytes) -> Value:
-        """What a client wrote."""
+        """Decode the value that a client wrote to a point."""
         if served.table.has_bits:
             data = pack_bits([bool(octet) for octet in data])
         return self._decoders[served](data)[0][0]
 
 
 class ConnectionHost(Protocol):
-    """What a model tells its connection."""
+    """The connection interface through which a `PointModel` executes writes."""
 
     def execute(self, writes: list[Write]) -> Later:
-        """Start commands; the outcome comes with the token."""
+        """Start the commands and return a token for their deferred result."""
         ...
 
 
 class PointModel:
-    """The data model of one connection: the units of the server, with what this client may do."""
+    """The data model of one connection: the server's units, restricted by the client's permissions."""
 
     def __init__(
         self,
         units: Mapping[int, ServedUnit],
-        look: Look,
+        get_snapshot: Look,
         permission: Permission,
         host: ConnectionHost,
         *,
         now_ns: Callable[[], int],
     ) -> None:
-        """`now_ns`: the monotonic clock."""
+        """`now_ns` returns the monotonic time."""
         self._now_ns: Final = now_ns
         self._units: Final = units
-        self._look: Final = look
+        self._look: Final = get_snapshot
         self._permission: Final = permission
         self._host: Final = host
 
     def has_unit(self, unit: int) -> bool:
-        """Whether that unit is served here."""
+        """Return whether the server serves `unit`."""
         return unit in self._units
 
     def read_bits(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        """Coils or discrete inputs, packed."""
-        found = self._read(unit, table, start, count)
-        return found if isinstance(found, ExceptionCode) else pack_bits(map(bool, found))
+        """Return packed coils or discrete inputs, or an exception code."""
+        result = self._read(unit, table, start, count)
+        return result if isinstance(result, ExceptionCode) else pack_bits(map(bool, result))
 
     def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        """Holding or input registers."""
-        found = self._read(unit, table, start, count)
-        return found if isinstance(found, ExceptionCode) else bytes(found)
+        """Return holding or input registers, or an exception code."""
+        result = self._read(unit, table, start, count)
+        return result if isinstance(result, ExceptionCode) else bytes(result)
 
     def _read(self, unit: int, table: Table, start: int, count: int) -> bytes | bytearray | ExceptionCode:
         if not self._permission.reads:
@@ -107,11 +107,11 @@ class PointModel:
         return sheet.read(start, count, self._look, self._now_ns())
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | Later | None:
-        """Coils become commands."""
+        """Convert a coil write to commands."""
         return self._write(unit, Table.COILS, start, bytes(unpack_bits(data, count)))
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | Later | None:
-        """Holding registers become commands."""
+        """Convert a holding register write to commands."""
         return self._write(unit, Table.HOLDING_REGISTERS, start, data)
 
     def _write(self, unit: int, table: Table, start: int, data: bytes) -> ExceptionCode | Later | None:
@@ -126,14 +126,14 @@ class PointModel:
             return writes
         if len(writes) > WRITES_MAX:
             return ExceptionCode.ILLEGAL_DATA_VALUE
-        refused = [one for one in writes if one.value is None]  # NaN, or what the map calls no value
-        if refused:  # nothing of the request is written; that it was wanted is in the audit file
-            return self._host.execute(refused)
+        invalid = [write for write in writes if write.value is None]  # NaN or a sentinel
+        if invalid:  # write nothing, but submit the invalid writes so that the audit log records the attempt
+            return self._host.execute(invalid)
         return self._host.execute(writes) if writes else None
 
 
 class Client:
-    """One connection to the server, or the line it answers on. An `Owner` for the pump."""
+    """One client connection or serial line of the server. It is the pump's `Owner`."""
 
     def __init__(self, server: ModbusServer, name: str, permission: Permission) -> None:
         self._server: Final = server
@@ -145,14 +145,14 @@ class Client:
         self.session: Final[AnySession] = server.make_session(responder)
 
     def connect(self, wake: Callable[[], None]) -> None:
-        """What sends the answers."""
+        """Set the callback that triggers sending of responses."""
         self._wake = wake
 
     def link_up(self) -> None:
-        """Nothing to say before somebody asks."""
+        """Do nothing: a server sends only in response to requests."""
 
     def link_events(self, events: list[Indication]) -> None:
-        """Requests were taken."""
+        """Count the requests that were received."""
         self._has_requested = True
         self._server.count(events)
 
@@ -168,32 +168,39 @@ class Client:
         return Phase.RECEIVING if isinstance(session, ServerSession) and session.is_receiving else Phase.IDLE
 
     def link_closing(self) -> None:
-        """Modbus has no farewell."""
+        """Do nothing: Modbus has no closing message."""
 
     def link_down(self, reason: str) -> None:
-        """Commands under way go on: they were taken."""
+        """Do nothing: commands that were already accepted continue."""
 
     def execute(self, writes: list[Write]) -> Later:
-        """One command for each point, in order, until one fails; the answer tells of that one."""
+        """Run one command per point, in order. Stop at the first failure and report it in the response."""
         token = object()
         self._server.launch("modbus write", self._write(token, writes))
         return Later(token)
 
     async def _write(self, token: object, writes: list[Write]) -> None:
         command_service, issuer = self._server.command_service, f"{self._server.name}:{self.name}"
-        refusal: ExceptionCode | None = None
-        for one in writes:
-            result = await command_service.command(one.point.device, one.point.tag, one.value, issuer=issuer)
-            refusal = _refusal(result, is_offline=bool(command_service.offline_reason(one.point.device)))
-            if refusal is not None:
-                self._server.exceptions[refusal] += 1
-                break  # what follows is not tried: the client hears that its write failed
-        self.session.conclude(token, refusal)
+        exception_code: ExceptionCode | None = None
+        for write in writes:
+            result = await command_service.command(
+                write.point.device, write.point.tag, write.value, issuer=issuer
+            )
+            exception_code = _refusal(
+                result, is_offline=bool(command_service.offline_reason(write.point.device))
+            )
+            if exception_code is not None:
+                self._server.exceptions[exception_code] += 1
+                break  # skip the remaining points; the client gets an exception response
+        self.session.conclude(token, exception_code)
         self._wake()
 
 
 def _refusal(result: CommandResult, *, is_offline: bool) -> ExceptionCode | None:
-    """Never 6, which invites a client to try again."""
+    """Return the exception code for a command result, or None on success.
+
+    Code 6 (busy) is never used, because it invites the client to retry.
+    """
     if result.outcome in {Outcome.SENT, Outcome.VERIFIED, Outcome.ACCEPTED}:
         return None
     if result.cause is RefusalCause.VALUE:
@@ -204,7 +211,7 @@ def _refusal(result: CommandResult, *, is_offline: bool) -> ExceptionCode | None
 
 
 class ModbusServer:
-    """One server link. `run` until cancelled; `bind` gives it the last values."""
+    """One Modbus server link. Call `bind` to supply the latest values, then `run` until cancelled."""
 
     def __init__(
         self,
@@ -221,8 +228,11 @@ class ModbusServer:
         line: Callable[[Responder], LineServerSession] | None = None,
         endpoint: Endpoint | None = None,
     ) -> None:
-        """Over a network: `listener(accept)`. On a serial line: `endpoint` opens it. `line(responder)`
-        makes the session of a line, on a port or over TCP; without it frames are those of Modbus TCP.
+        """Initialise the server.
+
+        A network server needs the factory `listener(accept)`, and a serial one needs `endpoint`.
+        `line(responder)` creates a session with serial framing, on a port or over TCP; without it, Modbus TCP
+        framing is used.
         """
         self.name: Final = name
         self.units: Final = units
@@ -232,7 +242,7 @@ class ModbusServer:
         self.identity: Final = identity
         self.points: Final = sum(len(sheet) for unit in units.values() for sheet in unit.maps.values())
         self.feeds: Final[Mapping[str, DeliveryQueue]] = {}  # Modbus has no events
-        self.frames: Final = None  # nor does it keep frames of its clients
+        self.frames: Final = None  # client frames are not logged
         self.requests = 0
         self.exceptions: Final[Counter[int]] = Counter()
         self._roles: Final = roles
@@ -242,27 +252,27 @@ class ModbusServer:
         self.endpoint: Final = endpoint
         self.listener: Final = None if listener is None else listener(self._accept)
 
-    # For the status
+    # Status
 
     @property
     def address(self) -> str:
-        """Where it listens."""
+        """The address or serial port on which the server listens."""
         return self.endpoint.address if self.endpoint is not None else self._listening().address
 
     @property
     def is_up(self) -> bool:
-        """Whether clients can ask."""
+        """Whether the server is accepting requests."""
         if self.endpoint is not None:
             return self.endpoint.state is LinkState.UP
         return self._listening().bound is not None
 
     @property
     def last_error(self) -> str:
-        """Why it is not up."""
+        """The reason why the server is not up."""
         return self.endpoint.last_error if self.endpoint is not None else self._listening().last_error
 
-    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - as every server has it
-        """As `PointServer.report`."""
+    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - required by the server interface
+        """Return the server's status; see `PointServer.report`."""
         return server_report(
             is_up=self.is_up,
             address=self.address,
@@ -273,20 +283,20 @@ class ModbusServer:
         )
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here; nothing grows on a line."""
+        """Return the listener's usage and limits. A serial line has none."""
         return () if self.listener is None else self.listener.levels()
 
     def _listening(self) -> Listener:
-        assert self.listener is not None  # one of the two is there
+        assert self.listener is not None  # a server has either a listener or an endpoint
         return self.listener
 
     def bind(self, look: Look) -> None:
-        """Where the last values are, from now on."""
+        """Set the function that returns the latest snapshot of a layout."""
         self._image = look
 
     def look(self, layout: Any) -> Any:
-        """The snapshot of one layout."""
-        assert self._image is not None  # bound before it runs
+        """Return the latest snapshot of a layout."""
+        assert self._image is not None  # `bind` is called before `run`
         return self._image(layout)
 
     async def run(self) -> None:
@@ -299,13 +309,13 @@ class ModbusServer:
             await self.endpoint.keep(client)
 
     def make_session(self, responder: Responder) -> AnySession:
-        """The session of one connection."""
+        """Create the session for one connection."""
         if self._line is not None:
             return self._line(responder)
         return ServerSession(responder, unknown_unit=self._unknown_unit)
 
     def count(self, events: Sequence[Indication]) -> None:
-        """Requests and the exceptions they got."""
+        """Add requests and their exception responses to the counters."""
         self.requests += len(events)
         for event in events:
             if event.code is not None:

@@ -1,4 +1,4 @@
-"""What users write for a Modbus server: who may connect, and where points show as registers."""
+"""Configuration models of a Modbus server: who may connect, and how points map to registers."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _KEYS: Final = {
     "connections": NETWORK,
     "connections_per_peer": NETWORK,
     "idle_ns": NETWORK,
-    "full": NETWORK - {"udp"},  # nobody takes leave there: the silent one has to go
+    "full": NETWORK - {"udp"},  # UDP peers never disconnect, so an idle one is always dropped
     "port": SERIAL,
     "serial": SERIAL,
     "rs485": SERIAL,
@@ -43,7 +43,7 @@ _KEYS: Final = {
 
 
 class ModbusServerLink(ServerLink):
-    """A Modbus server. Others read points of the gateway as registers, and write those that allow it."""
+    """A Modbus server. Clients read gateway points as registers and can write those marked as writable."""
 
     driver: Literal["modbus"] = Field(description="The protocol of the link.")
     transport: TransportName = Field("tcp", description="As for a client.")
@@ -126,7 +126,7 @@ class ModbusServerLink(ServerLink):
 
 
 class ModbusExposure(Exposure):
-    """Points of the gateway on one unit of a server."""
+    """The gateway points that are exposed on one unit of a server."""
 
     unit: int = Field(ge=0, le=255, description="Unit identifier under which the points are read.")
     gaps: Literal["refuse", "zero"] = Field(
@@ -137,9 +137,9 @@ class ModbusExposure(Exposure):
 
     def signal(self, exposed: Exposed) -> dict[str, str]:
         assert isinstance(exposed, ModbusExposed)
-        place = str(exposed.at) if exposed.bit is None else f"{exposed.at} bit {exposed.bit}"
+        address = str(exposed.at) if exposed.bit is None else f"{exposed.at} bit {exposed.bit}"
         order = "" if exposed.order == "ABCD" else f" {exposed.order}"
-        return {"unit": str(self.unit), "address": place, "type": f"{exposed.type_name}{order}"}
+        return {"unit": str(self.unit), "address": address, "type": f"{exposed.type_name}{order}"}
 
     def problems(self) -> Iterable[Problem]:
         yield from ()
@@ -179,7 +179,7 @@ def _register(address: Address) -> Address:
 
 
 class ModbusExposed(Coding, Exposed):
-    """One point as registers or coils of a server."""
+    """One point exposed as registers or coils of a server."""
 
     bad: Bad = Field(
         "exception",
@@ -200,14 +200,17 @@ class ModbusExposed(Coding, Exposed):
         return self.at.table.has_bits or self.value_type() is ValueType.BOOL
 
     def sentinel(self) -> bytes | None:
-        """The raw registers of `bad: {value: …}`; None without it. Raises ValueError, for people."""
+        """Return the raw registers for `bad: {value: …}`, or None if it is not set.
+
+        Raises ValueError with a user-facing message if the value does not fit the type.
+        """
         if not isinstance(self.bad, dict):
             return None
         number = self.bad["value"]
-        plain = msgspec.structs.replace(self.field(), scale=None, invalid=(), low=None, high=None)
-        if not plain.type.is_float:  # 0x8000 stands for -32768 where the type is signed
-            number = msgspec.structs.replace(plain, invalid=(number,)).sentinels()[0]
-        return encode(plain, number)
+        raw_field = msgspec.structs.replace(self.field(), scale=None, invalid=(), low=None, high=None)
+        if not raw_field.type.is_float:  # 0x8000 stands for -32768 where the type is signed
+            number = msgspec.structs.replace(raw_field, invalid=(number,)).sentinels()[0]
+        return encode(raw_field, number)
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
@@ -223,8 +226,8 @@ class ModbusExposed(Coding, Exposed):
         elif isinstance(self.bad, dict):
             yield from self._sentinel_problems()
         if self.quality is not None and self.quality.table is not self.at.table:
-            found = f"{self.quality} for a value at {self.at}"
-            yield Problem(("quality",), found, "a register of the same table")
+            description = f"{self.quality} for a value at {self.at}"
+            yield Problem(("quality",), description, "a register of the same table")
 
     def _sentinel_problems(self) -> Iterable[Problem]:
         try:

@@ -1,4 +1,4 @@
-"""What users write for a Modbus tag: a coded value, how it is read and how it is written."""
+"""The configuration model of a Modbus tag: its encoding and its read and write settings."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from gateway.config.tag import Tag, Write
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 
-_BEYOND: Final = {one.value: one for one in OutOfRangeRule}
+_BEYOND: Final = {rule.value: rule for rule in OutOfRangeRule}
 
 
 class ModbusWrite(Write):
-    """How a tag is written."""
+    """The write settings of a tag."""
 
     function: Literal["auto", "single", "multiple"] | None = Field(
         None, description="Function codes for this tag. Default: the device's write_function."
@@ -70,7 +70,7 @@ class ModbusTag(Coding, Tag):
         return low, high, _BEYOND[self.out_of_range.below], _BEYOND[self.out_of_range.above]
 
     def write_limits(self) -> tuple[float | None, float | None]:
-        """Lowest and highest value that the device may be given; with `expr` they are not in its unit."""
+        """Return the write limits in device units. With `expr` there are none, since the units differ."""
         if self.write is None or self.is_calculated:
             return None, None
         return self.write.min, self.write.max
@@ -92,7 +92,7 @@ class ModbusTag(Coding, Tag):
             return
         try:
             low, high = raw_span(self.field())
-        except ValueError:  # which is a problem of its own
+        except ValueError:  # reported separately
             return
         for key, value in zip(("min", "max"), self.write_limits(), strict=True):
             if value is None:
@@ -104,5 +104,5 @@ class ModbusTag(Coding, Tag):
                 yield Problem(("write", key), f"{key} {value:g}", str(error).partition("expected ")[2])
                 continue
             if not low <= round(raw) <= high:
-                found = f"{key} {value:g}, which is {round(raw)} in the register"
-                yield Problem(("write", key), found, f"{low} to {high}, as {self.type_name} holds")
+                description = f"{key} {value:g}, which is {round(raw)} in the register"
+                yield Problem(("write", key), description, f"{low} to {high}, as {self.type_name} holds")

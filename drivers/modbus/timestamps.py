@@ -1,6 +1,7 @@
-"""Dates and times as meters keep them in registers, and as text: RFC 3339 without inventing a time zone.
+"""Conversion between the timestamp formats of meters and RFC 3339 text.
 
-`unix32` counts from 1970 UTC, so its text ends in Z. The others are local to the device: theirs has no zone.
+`unix32` counts from 1970 UTC, so its text ends in Z. The other formats are in the device's local time, so
+their text has no time zone.
 """
 
 from __future__ import annotations
@@ -20,18 +21,21 @@ _MOMENT: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{1,6})?(Z|[+
 
 
 def read_unix32(seconds: int) -> str:
-    """Seconds since 1970 UTC."""
+    """Format seconds since 1970 UTC as RFC 3339 text."""
     return (_EPOCH + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def read_ti081(data: bytes) -> str | None:
-    """Schneider Electric "Date and time (TI081 format)", from IEC 870-5-4: year, month and day, hour and
-    minute, milliseconds. None where it is no date or the device itself calls it invalid (iV)."""
+    """Decode Schneider Electric's "Date and time (TI081 format)", based on IEC 870-5-4.
+
+    The registers hold year, month and day, hour and minute, and milliseconds. Return None if the date is
+    invalid or the device flags it as invalid (iV).
+    """
     year, month_day, hour_minute, milliseconds = _TI081.unpack(data)
     if hour_minute & _INVALID or milliseconds >= 60_000:
         return None
     try:
-        moment = datetime(  # noqa: DTZ001 - the device does not say its zone
+        moment = datetime(  # noqa: DTZ001 - the device's time zone is unknown
             _TI081_YEAR + (year & 0x7F),
             month_day >> 8 & 0xF,
             month_day & 0x1F,
@@ -46,15 +50,21 @@ def read_ti081(data: bytes) -> str | None:
 
 
 def read_ymdhms(data: bytes) -> str | None:
-    """Year, month, day, hour, minute and second, each in a register. None where they are no date."""
+    """Decode year, month, day, hour, minute and second from six registers.
+
+    Return None for an invalid date.
+    """
     try:
-        return datetime(*_YMDHMS.unpack(data)).isoformat()  # noqa: DTZ001 - the device does not say its zone
+        return datetime(*_YMDHMS.unpack(data)).isoformat()  # noqa: DTZ001 - the device's time zone is unknown
     except ValueError:
         return None
 
 
 def write_unix32(text: str) -> int:
-    """Raises ValueError for what is no moment with a zone within 1970 to 2106, in whole seconds."""
+    """Convert text to Unix time.
+
+    Raises ValueError unless it has a zone and whole seconds, in 1970 to 2106.
+    """
     moment = _parse(text, needs_zone=True)
     if moment.microsecond:
         raise ValueError(f"found {text!r}, expected whole seconds")
@@ -65,7 +75,10 @@ def write_unix32(text: str) -> int:
 
 
 def write_ti081(text: str) -> bytes:
-    """Raises ValueError for what is no local date and time of 2000 to 2127 in whole milliseconds."""
+    """Encode text as TI081.
+
+    Raises ValueError unless it is a local time in 2000 to 2127 in whole milliseconds.
+    """
     moment = _parse(text, needs_zone=False)
     year = moment.year - _TI081_YEAR
     if not 0 <= year < _TI081_YEARS or moment.microsecond % 1000:
@@ -79,7 +92,7 @@ def write_ti081(text: str) -> bytes:
 
 
 def write_ymdhms(text: str) -> bytes:
-    """Raises ValueError for what is no local date and time in whole seconds."""
+    """Encode text as six registers. Raises ValueError unless it is a local time in whole seconds."""
     moment = _parse(text, needs_zone=False)
     if moment.microsecond:
         raise ValueError(f"found {text!r}, expected whole seconds")

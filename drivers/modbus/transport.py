@@ -1,4 +1,6 @@
-"""What the frames of a link travel on: what opens it, the session that speaks on it, how long it takes."""
+"""The transports of a Modbus link: factories for openers and sessions, and frame size
+and timing estimates.
+"""
 
 from __future__ import annotations
 
@@ -18,16 +20,16 @@ from gateway.core.clock import Clock
 
 AnySession: TypeAlias = ClientSession | LineClientSession
 _MBAP_OVERHEAD: Final = 7  # bytes of a Modbus TCP frame besides its PDU, as `planner.Cost` counts them
-_OPEN_S_MIN: Final = 1.0  # what opening gets at least, however short answers may take
+_OPEN_S_MIN: Final = 1.0  # minimum connect timeout, however short the response timeout is
 
 
 def mode_of(link: ModbusLink) -> Mode:
-    """RTU or ASCII, of a link that is a line."""
+    """Return the framing mode, RTU or ASCII, of a link with serial framing."""
     return Mode.ASCII if link.transport.startswith("ascii") else Mode.RTU
 
 
 def make_session(link: ModbusLink) -> AnySession:
-    """What speaks on the link."""
+    """Create the protocol session for a link."""
     if link.transport not in LINES:
         is_udp = link.transport == "udp"
         return ClientSession(
@@ -39,7 +41,7 @@ def make_session(link: ModbusLink) -> AnySession:
 
 
 def make_endpoint(name: str, link: ModbusLink, *, clock: Clock, tls: ssl.SSLContext | None) -> Endpoint:
-    """What opens the link; nothing is opened yet."""
+    """Create the endpoint that manages the link's connection. Nothing is opened yet."""
     return Endpoint(
         name,
         make_opener(link, clock, tls),
@@ -51,9 +53,9 @@ def make_endpoint(name: str, link: ModbusLink, *, clock: Clock, tls: ssl.SSLCont
 
 
 def wire_ns(link: ModbusLink, cost: Cost) -> int:
-    """How long the frames of these requests and answers keep a serial line busy; 0 on a network.
+    """Return how long these requests and responses occupy a serial line, in ns; 0 on a network.
 
-    With the silence before each request and before each answer: no slave begins sooner.
+    This includes the mandatory silence before each request and each response.
     """
     if link.serial is None or link.port is None:
         return 0
@@ -65,17 +67,17 @@ def wire_ns(link: ModbusLink, cost: Cost) -> int:
 
 
 def frame_bytes(link: ModbusLink, cost: Cost) -> int:
-    """Bytes of the requests and answers as this link frames them, without TCP/IP around them."""
-    both = cost.request_bytes + cost.answer_bytes
+    """Return the size of the requests and responses in this link's framing, without TCP/IP headers."""
+    total_bytes = cost.request_bytes + cost.answer_bytes
     if link.transport not in LINES:
-        return both
+        return total_bytes
     mode = mode_of(link)
-    pdu_bytes = both - 2 * cost.requests * _MBAP_OVERHEAD
+    pdu_bytes = total_bytes - 2 * cost.requests * _MBAP_OVERHEAD
     return pdu_bytes * (mode.size(1) - mode.size(0)) + 2 * cost.requests * mode.size(0)
 
 
 def line_timing(mode: Mode, line: Line | None, *, turnaround_ns: int = 0) -> Timing:
-    """Of a serial port, or where there is none, of a line over TCP."""
+    """Return the timing for a serial port, or for serial framing over TCP if `line` is None."""
     if line is None:
         return Timing.over_tcp(turnaround_ns=turnaround_ns)
     return Timing.serial(
@@ -88,13 +90,13 @@ def _timing(link: ModbusLink) -> Timing:
 
 
 def make_opener(link: ModbusLink, clock: Clock, tls: ssl.SSLContext | None) -> Opener:
-    """What opens the link once; nothing is opened yet."""
+    """Create the opener for the link's transport. Nothing is opened yet."""
     if link.port is not None and link.serial is not None:
         from gateway.aio.rs485 import make_rs485
         from gateway.aio.serial import SerialOpener
 
         return SerialOpener(link.port, link.serial, clock=clock, rs485=make_rs485(link.rs485))
-    assert link.host is not None  # the model has one of them
+    assert link.host is not None  # validation guarantees either a port or a host
     if link.transport == "udp":
         from gateway.aio.udp import UdpOpener
 

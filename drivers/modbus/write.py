@@ -1,4 +1,4 @@
-"""One write to one point: which requests, what their answers mean, and the read-back."""
+"""Writing a value to one point: building the requests, interpreting responses, and reading back."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.point import Value
 
-_VERIFY_WAIT_S: Final = 0.05  # between two read-backs
-# Answers after which the device may or may not have written
+_VERIFY_WAIT_S: Final = 0.05  # delay between readback attempts
+# Exception codes after which the write may or may not have taken effect
 _MAYBE_DONE: Final = frozenset(
     {
         ExceptionCode.SERVER_DEVICE_FAILURE,
@@ -30,23 +30,23 @@ _MAYBE_DONE: Final = frozenset(
 
 
 class WriteFunction(enum.Enum):
-    """Which function code writes registers."""
+    """The choice of function code for writes."""
 
     AUTO = "auto"  # 6 for one register, 16 for more
     SINGLE = "single"  # 6 only
-    MULTIPLE = "multiple"  # 16 (15 for coils) also for one
+    MULTIPLE = "multiple"  # 16 (15 for coils), even for a single item
 
 
 class BitWrite(enum.Enum):
-    """How a part of a register is written: a bit, some bits, or one byte."""
+    """The method for writing part of a register: a bit, a bit range or one byte."""
 
     MASK = "mask"  # function 22: the device changes the bits itself
-    READ_MODIFY_WRITE = "rmw"  # read, change, write: another writer in between is overwritten
+    READ_MODIFY_WRITE = "rmw"  # read-modify-write: a concurrent write by another client is lost
     REFUSE = "refuse"
 
 
 class Step(msgspec.Struct, frozen=True):
-    """One request; not sent after `deadline_ns` of the monotonic clock."""
+    """One request of a write. It is not sent after the monotonic time `deadline_ns`."""
 
     unit: int
     pdu: bytes
@@ -57,42 +57,43 @@ Ask: TypeAlias = Callable[[Step], Awaitable[Event | None]]
 
 
 class ByPower(msgspec.Struct, frozen=True):
-    """A point whose power of ten is in the device: it is read before each write."""
+    """Write support for a point whose power-of-ten scale factor is read from the device before each write."""
 
-    register: int  # protocol address, in the point's table
-    read: Callable[[bytes], int | None]  # the power in a read answer's data; None where it is none
-    target: Callable[[int], WriteTarget]  # how the point is written at that power
+    register: int  # protocol address of the scale factor, in the point's table
+    read: Callable[[bytes], int | None]  # extracts the exponent from response data; None if invalid
+    target: Callable[[int], WriteTarget]  # returns the write target for an exponent
 
 
 class WriteTarget(msgspec.Struct, frozen=True, kw_only=True):
-    """A writable point, compiled."""
+    """The compiled write settings of a point."""
 
     unit: int
     table: Table
     start: int
     count: int  # registers or coils
     encode: Callable[[Value], bytes]  # registers in wire order, or coils packed; raises ValueError
-    decode: Callable[[bytes], Value]  # of a read answer's data
+    decode: Callable[[bytes], Value]  # decodes the data of a read response
     function: WriteFunction = WriteFunction.AUTO
-    mask: int = 0  # bits of the one register, as it travels, that are the point's; 0: whole registers
+    mask: int = 0  # the point's bits in its register, in wire order; 0: whole registers
     bit_write: BitWrite = BitWrite.REFUSE
     verify_within_ns: int = 0  # 0: no read-back
-    by_power: ByPower | None = None  # `encode` and `decode` are those of the target at the power then
-    attempts: int = 1  # writes; another one only when a read-back shows that the last one did nothing
+    # if set, `encode` and `decode` come from the target for the current exponent
+    by_power: ByPower | None = None
+    attempts: int = 1  # maximum number of writes; retried only if a readback shows no effect
 
     def steps(self, value: Value) -> Steps:
-        """What it takes to write `value`. Raises ValueError with found and expected."""
+        """Prepare the steps to write `value`. Raises ValueError with a "found X, expected Y" message."""
         if self.mask and self.bit_write is BitWrite.REFUSE:
             raise ValueError("found a part of a register, expected bit_write: mask or rmw at its device")
         return Steps(self, b"" if self.by_power is not None else self.encode(value))
 
     def read_pdu(self) -> bytes:
-        """The request that reads it back."""
+        """Return the request that reads the point back."""
         return pdu.read(self.table, start=self.start, count=self.count)
 
 
 class Steps:
-    """One command on its way to one target."""
+    """The execution of one write command on one target."""
 
     __slots__ = ("_data", "_target")
 
@@ -103,37 +104,39 @@ class Steps:
     async def execute(
         self,
         command: Command,
-        ask: Ask,
+        send_request: Ask,
         on_sent: Callable[[], None],
         clock: Clock,
-        turn: asyncio.Lock | None = None,
+        lock: asyncio.Lock | None = None,
     ) -> CommandResult:
-        """Write and read back, `on_sent` in between.
+        """Write the value, call `on_sent`, and read it back if so configured.
 
-        A write that may have been carried out is repeated only where `attempts` says so and a read-back
-        shows that it was not. `turn` is held until the write is answered.
+        A write with an unknown outcome is repeated only if `attempts` allows it and a readback shows that it
+        had no effect. The lock `lock` is held until the write is answered.
         """
         if self._target.by_power is not None:
-            failure = await self._take_power(command, ask, self._target.by_power)
+            failure = await self._take_power(command, send_request, self._target.by_power)
             if failure is not None:
                 return failure
         attempts = self._target.attempts
-        doubt: CommandResult | None = None  # an earlier attempt, which may be carried out yet
+        unknown_result: CommandResult | None = None  # an earlier attempt that may still take effect
         while True:
-            if turn is None:
-                failure = await self._write(command, ask)
+            if lock is None:
+                failure = await self._write(command, send_request)
             else:
-                async with turn:
-                    failure = await self._write(command, ask)
+                async with lock:
+                    failure = await self._write(command, send_request)
             if failure is None:
                 break
             attempts -= 1
             if failure.outcome is not Outcome.UNKNOWN or self._target.attempts == 1:
-                if doubt is None:
+                if unknown_result is None:
                     return failure
-                return command.result(Outcome.UNKNOWN, f"{doubt.reason}; once more: {failure.reason}")
-            doubt = failure
-            event = await ask(self._step(self._target.read_pdu(), command.deadline_monotonic_ns))
+                return command.result(
+                    Outcome.UNKNOWN, f"{unknown_result.reason}; once more: {failure.reason}"
+                )
+            unknown_result = failure
+            event = await send_request(self._step(self._target.read_pdu(), command.deadline_monotonic_ns))
             if not isinstance(event, Answer):
                 return failure
             value = self._target.decode(event.data)
@@ -144,20 +147,20 @@ class Steps:
         if not self._target.verify_within_ns:
             return command.result(Outcome.SENT, "")
         on_sent()
-        return await self._verify(command, ask, clock)
+        return await self._verify(command, send_request, clock)
 
-    async def _take_power(self, command: Command, ask: Ask, by: ByPower) -> CommandResult | None:
-        """Go on with the target as it is written at the device's power of ten; nothing was written yet."""
+    async def _take_power(self, command: Command, send_request: Ask, by: ByPower) -> CommandResult | None:
+        """Read the device's scale factor and encode the value with it. Return a failure result, or None."""
         request = pdu.read(self._target.table, start=by.register, count=1)
-        event = await ask(self._step(request, command.deadline_monotonic_ns))
+        event = await send_request(self._step(request, command.deadline_monotonic_ns))
         if not isinstance(event, Answer):
             outcome = meaning(event)[0]
             outcome = Outcome.EXPIRED if outcome is Outcome.EXPIRED else Outcome.REJECTED
             return command.result(outcome, f"reading its scale factor: {meaning(event)[1]}")
         power = by.read(event.data)
         if power is None:
-            found = int.from_bytes(event.data, "big")
-            reason = f"its scale factor is {found:#06x}, which is no power of ten from -10 to 10"
+            raw_factor = int.from_bytes(event.data, "big")
+            reason = f"its scale factor is {raw_factor:#06x}, which is no power of ten from -10 to 10"
             return command.result(Outcome.REJECTED, reason)
         try:
             self._target = by.target(power)
@@ -167,19 +170,19 @@ class Steps:
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
         return None
 
-    async def _write(self, command: Command, ask: Ask) -> CommandResult | None:
-        """None where the device confirmed it."""
+    async def _write(self, command: Command, send_request: Ask) -> CommandResult | None:
+        """Send the write. Return None if the device confirmed it, otherwise the failure result."""
         deadline_ns = command.deadline_monotonic_ns
         request = self._write_pdu()
         if request is None:  # read, modify, write
-            event = await ask(self._step(self._target.read_pdu(), deadline_ns))
+            event = await send_request(self._step(self._target.read_pdu(), deadline_ns))
             if not isinstance(event, Answer):
                 outcome, reason = meaning(event)
                 if outcome is Outcome.UNKNOWN:
                     outcome = Outcome.REJECTED  # only the read is in doubt, nothing was written
                 return command.result(outcome, f"reading the register before changing it: {reason}")
             request = self._modified_pdu(event.data)
-        event = await ask(self._step(request, deadline_ns))
+        event = await send_request(self._step(request, deadline_ns))
         return None if isinstance(event, Answer) else _failure(command, event, request)
 
     def _step(self, request: bytes, deadline_ns: int) -> Step:
@@ -199,8 +202,10 @@ class Steps:
             )
         return self._register_pdu(data)
 
-    def _modified_pdu(self, found: bytes) -> bytes:
-        register = int.from_bytes(found, "big") & ~self._target.mask | int.from_bytes(self._data, "big")
+    def _modified_pdu(self, current_data: bytes) -> bytes:
+        register = int.from_bytes(current_data, "big") & ~self._target.mask | int.from_bytes(
+            self._data, "big"
+        )
         return self._register_pdu(register.to_bytes(2, "big"))
 
     def _register_pdu(self, data: bytes) -> bytes:
@@ -209,11 +214,11 @@ class Steps:
             return pdu.write_single_register(target.start, int.from_bytes(data, "big"))
         return pdu.write_multiple_registers(target.start, data)
 
-    async def _verify(self, command: Command, ask: Ask, clock: Clock) -> CommandResult:
+    async def _verify(self, command: Command, send_request: Ask, clock: Clock) -> CommandResult:
         target = self._target
         deadline_ns = clock.monotonic_ns() + target.verify_within_ns
         while True:
-            event = await ask(self._step(target.read_pdu(), deadline_ns))
+            event = await send_request(self._step(target.read_pdu(), deadline_ns))
             if isinstance(event, Answer):
                 value = target.decode(event.data)
                 if self._is_as_written(event.data):
@@ -226,17 +231,17 @@ class Steps:
                 return command.result(Outcome.UNKNOWN, reason, value)
             await asyncio.sleep(_VERIFY_WAIT_S)
 
-    def _is_as_written(self, found: bytes) -> bool:
+    def _is_as_written(self, read_data: bytes) -> bool:
         target = self._target
         if target.table is Table.COILS:
-            return pdu.unpack_bits(found, target.count) == pdu.unpack_bits(self._data, target.count)
+            return pdu.unpack_bits(read_data, target.count) == pdu.unpack_bits(self._data, target.count)
         if target.mask:
-            return int.from_bytes(found, "big") & target.mask == int.from_bytes(self._data, "big")
-        return found == self._data
+            return int.from_bytes(read_data, "big") & target.mask == int.from_bytes(self._data, "big")
+        return read_data == self._data
 
 
 def _failure(command: Command, event: Event | None, request: bytes) -> CommandResult:
-    """What became of a write that was not answered well, and which setting helps where one does."""
+    """Return the command result for a failed write, with a configuration hint if one applies."""
     outcome, reason = meaning(event)
     if not isinstance(event, Refused):
         return command.result(outcome, reason)
@@ -254,7 +259,7 @@ _CAUSES: Final[Mapping[int, RefusalCause]] = MappingProxyType(
 
 
 def meaning(event: Event | None) -> tuple[Outcome, str]:
-    """What became of a request that was not answered well."""
+    """Return the command outcome and reason for a failed request."""
     if event is None:
         return Outcome.EXPIRED, "its time ran out while it waited for the link"
     if isinstance(event, Refused):

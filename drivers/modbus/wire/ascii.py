@@ -1,7 +1,7 @@
 """ASCII framing: `:`, two hexadecimal characters for each byte, a checksum, CR LF.
 
-MODBUS over Serial Line V1.02 §2.5.2: at most 513 characters; a colon always begins a frame anew. Up to one
-second may pass between two characters (§2.5.2.1): the owner tells when it was more.
+MODBUS over Serial Line V1.02 §2.5.2: at most 513 characters, and a colon always starts a new frame. Up to one
+second may pass between two characters (§2.5.2.1); the caller reports longer gaps.
 """
 
 from __future__ import annotations
@@ -19,36 +19,37 @@ _BYTES_MIN: Final = 3  # address, function, checksum
 
 
 def lrc(data: bytes) -> int:
-    """The longitudinal redundancy check of bytes, §6.2.1: what makes their sum 0 modulo 256."""
+    """Return the longitudinal redundancy check (§6.2.1): the byte that makes the sum 0 modulo 256."""
     return -sum(data) & 0xFF
 
 
 def encode(unit: int, pdu: bytes) -> bytes:
-    """A frame as characters."""
+    """Encode a unit address and PDU as an ASCII frame."""
     data = bytes((unit,)) + pdu
     return b":%b%02X\r\n" % (data.hex().upper().encode(), lrc(data))
 
 
 class Framer:
-    """Cuts what is heard into frames. Holds back less than one frame: 512 characters. Never raises."""
+    """Splits received data into ASCII frames. It buffers at most 512 characters and never raises."""
 
     __slots__ = ("_counters", "_rest", "delimiter")
 
     def __init__(self, counters: Counters) -> None:
-        self.delimiter = b"\n"  # what ends a frame; Application Protocol Specification §6.8.1 can change it
+        # end-of-frame character; can be changed per Application Protocol Specification §6.8.1
+        self.delimiter = b"\n"
         self._counters: Final = counters
         self._rest = b""
 
     @property
     def buffered(self) -> int:
-        """Characters held back, waiting for the rest of their frame."""
+        """The number of buffered characters of an incomplete frame."""
         return len(self._rest)
 
     def expect(self, beginnings: Iterable[bytes], pdu_size: int = 0) -> None:
-        """Nothing depends on it: ASCII frames tell their length."""
+        """Do nothing: ASCII frames are delimited, so no hint is needed."""
 
     def feed(self, data: bytes, frames: list[Frame]) -> None:
-        """Append the frames that are complete now to `frames`."""
+        """Parse `data` and append the completed frames to `frames`."""
         *lines, rest = data.split(self.delimiter)
         if lines:
             lines[0] = self._rest + lines[0]
@@ -57,24 +58,24 @@ class Framer:
             self._rest = b""
         self._hold(self._rest + rest)
 
-    def silence(self, frames: list[Frame]) -> None:  # noqa: ARG002 - as the other framer's
-        """Nothing came for so long that nothing of what was begun will."""
+    def silence(self, frames: list[Frame]) -> None:  # noqa: ARG002 - same signature as the RTU framer
+        """Discard the incomplete frame after the inter-character timeout."""
         self._drop(self._rest, 0)
         self._rest = b""
 
     def clear(self) -> None:
-        """Forget what was begun: the line is another one now."""
+        """Discard buffered data after the connection has been replaced."""
         self._rest = b""
 
     def _hold(self, rest: bytes) -> None:
         start = rest.rfind(b":")
-        if start < 0 or len(rest) - start >= ADU_SIZE_MAX:  # no room left for the end of the line
+        if start < 0 or len(rest) - start >= ADU_SIZE_MAX:  # no frame start, or too long for a valid frame
             start = len(rest)
         self._drop(rest[:start], 0)
         self._rest = rest[start:]
 
     def _take(self, line: bytes, frames: list[Frame]) -> None:
-        """A line without its delimiter."""
+        """Parse one line, given without its delimiter, and append it to `frames` if it is valid."""
         start = line.rfind(b":")
         if start >= 0 and line.endswith(b"\r") and len(line) - start < ADU_SIZE_MAX:
             try:

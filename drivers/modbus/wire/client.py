@@ -1,8 +1,8 @@
-"""Client side of Modbus TCP: requests out, matched answers in, nothing ever matched by guess.
+"""The Modbus TCP client session: sends requests and strictly matches responses to them.
 
-MODBUS Messaging on TCP/IP Implementation Guide V1.0b §4.4.1.2 (building requests), §4.4.1.3 (confirmations).
-Stricter than the guide in one point: the unit identifier of an answer must be the request's also where it is
-0xFF, because §3.1.3 has the server copy it.
+See MODBUS Messaging on TCP/IP Implementation Guide V1.0b §4.4.1.2 (building requests) and §4.4.1.3
+(confirmations). One check is stricter than the guide: a response's unit identifier must match the request's
+even if it is 0xFF, because §3.1.3 requires the server to copy it.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from gateway.core.session import Address
 
 IN_FLIGHT_MAX: Final = 16  # NumberMaxOfClientTransaction, §4.4.1.2: "from 1 to 16"
 QUARANTINE_MAX: Final = 4096  # identifiers of failed requests kept out of use on one connection
-REMEMBERED_MAX: Final = 1024  # requests whose answers' looks are remembered; all are forgotten above it
+REMEMBERED_MAX: Final = 1024  # size of the cache of expected responses; it is cleared when full
 _TRANSACTION_COUNT: Final = 0x10000
 _pack_header: Final = mbap.HEADER.pack
-_SHOWN_BYTES_MAX: Final = 16  # bytes of a wrong answer that an event repeats
+_SHOWN_BYTES_MAX: Final = 16  # maximum bytes of a mismatched response quoted in an event
 
 
 class Answer(msgspec.Struct, frozen=True, gc=False):
-    """A good answer. `data`: what follows the head from `pdu.response_head`.
+    """A successful response. `data` is what follows the head given by `pdu.response_head`.
 
-    After a read: what follows function and byte count; empty after a write; else what the decoders of
-    `pdu_line`, `pdu_identity` and `pdu_files` take.
+    For a read, this is the data after the function code and byte count. For a write it is empty. Otherwise it
+    is the input for the decoders in `pdu_line`, `pdu_identity` and `pdu_files`.
     """
 
     token: object
@@ -40,7 +40,7 @@ class Answer(msgspec.Struct, frozen=True, gc=False):
 
 
 class Refused(msgspec.Struct, frozen=True, gc=False):
-    """The device answered with an exception; `pdu.meaning(code)` says it in words."""
+    """An exception response. `pdu.meaning(code)` describes the code."""
 
     token: object
     code: int
@@ -48,36 +48,34 @@ class Refused(msgspec.Struct, frozen=True, gc=False):
 
 
 class Mismatched(msgspec.Struct, frozen=True, gc=False):
-    """The answer has the request's transaction identifier, and a wrong unit, function, length or echo.
+    """A response with the request's transaction identifier but a wrong unit, function, length or echo.
 
-    Or it is right but for that identifier: then it is told when the time for a right one is over.
+    Also reported, once the request times out, for a response in which only the identifier was wrong.
     """
 
     token: object
     found: str
     expected: str
     received_ns: int
-    is_misshapen: bool = (
-        False  # the unit is right, and the request is told by its number or by being the only one
-    )
+    is_misshapen: bool = False  # the unit is correct, and the response certainly belongs to this request
 
 
 class TimedOut(msgspec.Struct, frozen=True, gc=False):
-    """No answer in time. What was not handed out by then never will be."""
+    """A request that timed out. If it had not been sent yet, it never will be."""
 
     token: object
     was_sent: bool
 
 
 class Lost(msgspec.Struct, frozen=True, gc=False):
-    """The link went away under the request."""
+    """A request that failed because the connection was lost."""
 
     token: object
     was_sent: bool
 
 
 class Broadcast(msgspec.Struct, frozen=True, gc=False):
-    """A request to all slaves of a serial line went out, and they had time to carry it out: none answers."""
+    """A serial broadcast was sent and its turnaround delay has passed. No response is expected."""
 
     token: object
     sent_ns: int
@@ -87,55 +85,55 @@ Event: TypeAlias = Answer | Refused | Mismatched | TimedOut | Lost | Broadcast
 
 
 class Counters(msgspec.Struct):
-    """Counts since the session was made, over all its connections."""
+    """Session statistics, accumulated over all connections."""
 
     requests: int = 0
-    answers: int = 0  # good ones
+    answers: int = 0  # successful responses
     timeouts: int = 0
-    late: int = 0  # answers to no pending transaction: too late, doubled or never asked for; dropped
+    late: int = 0  # dropped responses that match no pending request: late, duplicate or unsolicited
     mismatched: int = 0
-    garbage: int = 0  # connections on which the peer did not speak Modbus TCP, or datagrams that were not
+    garbage: int = 0  # connections or datagrams whose data was not Modbus TCP
     exceptions: dict[int, int] = {}  # by code; msgspec copies the default
     # Serial lines only
-    frames: int = 0  # with a good check, also those that answered nothing of ours
-    check_errors: int = 0  # where a frame was due, one with a wrong CRC or LRC, or a part of one
-    noise_bytes: int = 0  # in no frame, those of wrong checks too
-    echoes: int = 0  # of what was sent, taken back off the line
-    collisions: int = 0  # an echo that was not what was sent
+    frames: int = 0  # frames with a valid checksum, including those that match no request
+    check_errors: int = 0  # expected frames that were truncated or had a wrong CRC or LRC
+    noise_bytes: int = 0  # bytes outside valid frames, including those of corrupt frames
+    echoes: int = 0  # echoes of sent frames that were removed
+    collisions: int = 0  # echoes that differed from the sent frame
     broadcasts: int = 0
-    # How long at least one request was under way: utilisation of the wire
-    busy_ns: int = 0  # until the last rest
-    busy_since_ns: int = 0  # 0 while nothing is under way
+    # Link utilisation: time with at least one request in flight
+    busy_ns: int = 0  # total up to the start of the last idle period
+    busy_since_ns: int = 0  # start of the current busy period; 0 while idle
 
     def busy_until(self, now_ns: int) -> int:
-        """`busy_ns` with what is under way now."""
+        """Return the total busy time, including the current busy period."""
         return self.busy_ns + (now_ns - self.busy_since_ns if self.busy_since_ns else 0)
 
     def rest(self, now_ns: int) -> None:
-        """Nothing is under way any more."""
+        """End the current busy period because no request is in flight."""
         self.busy_ns = self.busy_until(now_ns)
         self.busy_since_ns = 0
 
 
 class Expected(NamedTuple):
-    """What a good answer to one request looks like."""
+    """The expected form of a successful response to one request."""
 
     unit: int
-    head: bytes  # what the PDU begins with
-    size: int  # bytes of the PDU; 0 where the device chooses
+    head: bytes  # the first bytes of the PDU
+    size: int  # PDU size in bytes; 0 if it is variable
     request: bytes
 
     def fits(self, unit: int, pdu: bytes) -> bool:
-        """Whether an answer may be the one to the request, by its look."""
+        """Return whether a response's unit, head and size are consistent with the request."""
         if unit != self.unit:
             return False
         is_refusal = len(pdu) == 2 and pdu[0] == self.head[0] | EXCEPTION_FLAG
         return is_refusal or (pdu.startswith(self.head) and len(pdu) == (self.size or len(pdu)))
 
     def judge(self, token: object, unit: int, pdu: bytes, now_ns: int, counters: Counters) -> Event:
-        """The answer to the request as its event, counted: `Answer`, `Refused` or `Mismatched`."""
+        """Validate a response, update `counters`, and return an `Answer`, `Refused` or `Mismatched` event."""
         expected_unit, head, size, request = self
-        fault = ""
+        error = ""
         if unit == expected_unit:
             if len(pdu) == size and pdu.startswith(head):
                 counters.answers += 1
@@ -145,14 +143,14 @@ class Expected(NamedTuple):
                 counters.exceptions[code] = counters.exceptions.get(code, 0) + 1
                 return Refused(token, code, now_ns)
             if not size and pdu.startswith(head):
-                fault = fault_of(request, len(head), pdu)
-                if not fault:
+                error = fault_of(request, len(head), pdu)
+                if not error:
                     counters.answers += 1
                     return Answer(token, pdu[len(head) :], now_ns)
         counters.mismatched += 1
-        expected = fault or f"unit {expected_unit}, {size or 'some'} bytes beginning with {_shown(head)}"
-        found = f"unit {unit}, {len(pdu)} bytes {_shown(pdu)}"
-        return Mismatched(token, found, expected, now_ns, is_misshapen=unit == expected_unit)
+        expected = error or f"unit {expected_unit}, {size or 'some'} bytes beginning with {_shown(head)}"
+        actual = f"unit {unit}, {len(pdu)} bytes {_shown(pdu)}"
+        return Mismatched(token, actual, expected, now_ns, is_misshapen=unit == expected_unit)
 
 
 class _Pending(msgspec.Struct, frozen=True, gc=False):
@@ -162,10 +160,10 @@ class _Pending(msgspec.Struct, frozen=True, gc=False):
 
 
 class ClientSession:
-    """One connection after another to one host; any number of units behind it.
+    """A Modbus TCP client session for successive connections to one host with any number of units.
 
-    Transaction identifiers count up and go on counting over reconnects. One whose request failed is in
-    quarantine until the connection ends, so that a late answer can never meet a later request.
+    Transaction identifiers keep incrementing across reconnects. The identifier of a failed request is
+    quarantined until the connection ends, so that a late response cannot match a later request.
     """
 
     ignores_sent: Final = True
@@ -178,11 +176,13 @@ class ClientSession:
         has_datagrams: bool = False,
         ignores_transaction: bool = False,
     ) -> None:
-        """`has_datagrams`: UDP, where each frame comes alone and a bad one spoils no other. What gets lost
-        times out; to ask again is the caller's matter.
+        """Initialise the session.
 
-        `ignores_transaction`: for devices that answer with an identifier of their own. One request at a time,
-        and see `is_doubtful`.
+        `has_datagrams` is for UDP, where each frame arrives separately and a bad one does not affect others.
+        Lost datagrams time out, and retrying is up to the caller.
+
+        `ignores_transaction` is for devices that do not echo the transaction identifier. It allows only one
+        request at a time; see also `is_doubtful`.
         """
         if ignores_transaction and max_in_flight > 1:
             raise LocalProtocolError(f"max_in_flight: found {max_in_flight}, expected 1 without identifiers")
@@ -195,32 +195,34 @@ class ClientSession:
         self._has_datagrams: Final = has_datagrams
         self._framer = mbap.Framer()
         self._ignores_transaction: Final = ignores_transaction
-        self.is_doubtful = False  # a late answer might be taken for another; a new connection excludes it
-        self._matched = -1  # the last identifier that was right
-        self._is_misnumbered = False  # whether answers came since then that were right but for it
-        self._found: dict[int, int] = {}  # what an answer said instead of the identifier of its request
+        self.is_doubtful = False  # a late response could be mistaken for a newer one; cleared by reconnecting
+        self._matched = -1  # the last transaction identifier that matched
+        self._is_misnumbered = False  # whether responses with only a wrong identifier have arrived since then
+        self._found: dict[int, int] = {}  # request identifier → the wrong identifier in its response
         self._pending: dict[int, _Pending] = {}  # at most `in_flight_max`, in the order of the requests
-        # Of failed requests, and whether the late answer came; at most QUARANTINE_MAX, oldest first
+        # Identifiers of failed requests → whether the late response arrived; at most QUARANTINE_MAX, oldest
+        # first
         self._quarantine: dict[int, bool] = {}
-        self._expected: dict[tuple[int, bytes], Expected] = {}  # scans ask the same again: REMEMBERED_MAX
+        # cache for repeated scan requests; at most REMEMBERED_MAX
+        self._expected: dict[tuple[int, bytes], Expected] = {}
         self._out: list[bytes] = []  # at most `in_flight_max` frames
         self._withheld: list[Event] = []  # at most `in_flight_max`, see `receive`
 
     @property
     def in_flight(self) -> int:
-        """How many requests have no answer yet."""
+        """The number of requests that are awaiting a response."""
         return len(self._pending)
 
     def capacity(self) -> int:
-        """How many more requests may be made now."""
-        room = self.in_flight_max - len(self._pending)
-        return room if room > 0 else 0  # noqa: FURB136 - a sixth of the time of `max`
+        """Return how many more requests can be made now."""
+        free_slots = self.in_flight_max - len(self._pending)
+        return free_slots if free_slots > 0 else 0  # noqa: FURB136 - six times faster than `max`
 
     def request(self, unit: int, pdu: bytes, *, token: object, timeout_ns: int, now_ns: int) -> None:
-        """Send a request built by `wire.pdu`; exactly one event with this token follows.
+        """Queue a request built by `wire.pdu`. Exactly one event with `token` will follow.
 
-        The time runs from now. Raises `LocalProtocolError` when there is no capacity, the unit is not 0..255
-        or the PDU is none of ours.
+        The timeout starts now. Raises `LocalProtocolError` if there is no capacity, the unit is not 0..255,
+        or the PDU is not a valid request.
         """
         if len(self._pending) >= self.in_flight_max:
             raise LocalProtocolError(f"request: {self.in_flight_max} are in flight already; ask capacity()")
@@ -237,7 +239,7 @@ class ClientSession:
             transaction = (transaction + 1) % _TRANSACTION_COUNT
         self._transaction = (transaction + 1) % _TRANSACTION_COUNT
         self._pending[transaction] = _Pending(token, now_ns + timeout_ns, expected)
-        self._out.append(_pack_header(transaction, 0, len(pdu) + 1, unit) + pdu)  # as `mbap.encode`
+        self._out.append(_pack_header(transaction, 0, len(pdu) + 1, unit) + pdu)  # `mbap.encode`, inlined
         counters = self.counters
         counters.requests += 1
         if not counters.busy_since_ns:
@@ -246,10 +248,11 @@ class ClientSession:
             self.frames.add(now_ns, "sent", unit, pdu, None, "")
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
-        """Match answers to requests. `source` is not used: the connection says who answers.
+        """Parse received data and match responses to requests. `source` is ignored.
 
-        Raises `RemoteProtocolError` when the stream is not Modbus TCP: drop the link and call `lost`, which
-        first hands out the events of the answers that stood in front of the garbage.
+        Raises `RemoteProtocolError` if the stream is not Modbus TCP. The caller must then close the
+        connection and call `lost`, which first returns the events for responses that preceded the invalid
+        data.
         """
         if self._has_datagrams:
             frame = mbap.decode(data)
@@ -265,18 +268,18 @@ class ClientSession:
         return self._match(frames, now_ns)
 
     def to_send(self, now_ns: int) -> list[bytes]:  # noqa: ARG002
-        """Frames to send now, oldest first."""
+        """Return the frames to send now, oldest first."""
         out = self._out
         if out:
             self._out = []
         return out
 
     def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """Nothing depends on it."""
+        """Return no events: this session ignores send completion."""
         return []
 
     def lost(self, now_ns: int) -> list[Event]:
-        """Fail everything under way, and be ready for a new connection."""
+        """Fail all pending requests and reset the session for a new connection."""
         unsent = self._unsent()
         events, self._withheld = self._withheld, []
         events += [Lost(request.token, number not in unsent) for number, request in self._pending.items()]
@@ -290,15 +293,15 @@ class ClientSession:
         return events
 
     def deadline_ns(self) -> int | None:
-        """When the next request times out."""
+        """Return the time at which the next request times out, or None."""
         soonest_ns = None
-        for request in self._pending.values():  # mostly one or none: a fourth of the time of `min`
+        for request in self._pending.values():  # usually at most one; four times faster than `min`
             if soonest_ns is None or request.deadline_ns < soonest_ns:
                 soonest_ns = request.deadline_ns
         return soonest_ns
 
     def on_deadline(self, now_ns: int) -> list[Event]:
-        """Time out what is due. Late answers are dropped and counted from now on."""
+        """Time out the expired requests. Late responses to them are dropped and counted."""
         due = [number for number, request in self._pending.items() if request.deadline_ns <= now_ns]
         if not due:
             return []
@@ -307,12 +310,12 @@ class ClientSession:
         for number in due:
             request = self._pending.pop(number)
             token, expected = request.token, request.expected
-            found = self._found.pop(number, None)
-            if found is None:
+            wrong_id = self._found.pop(number, None)
+            if wrong_id is None:
                 events.append(TimedOut(token, number not in unsent))
             else:
                 self.counters.mismatched += 1
-                events.append(Mismatched(token, f"transaction id {found}", _same_id(number), now_ns))
+                events.append(Mismatched(token, f"transaction id {wrong_id}", _same_id(number), now_ns))
             self.is_doubtful = self._ignores_transaction
             self._forget(number)
             if self.frames.until_ns:
@@ -345,19 +348,24 @@ class ClientSession:
             self._is_misnumbered = False
             events.append(event)
             if self.frames.until_ns:
-                note = "" if event.__class__ is not Mismatched else "does not fit the request"
-                self.frames.add(now_ns, "received", unit, pdu, request.expected.request, note)
+                remark = "" if event.__class__ is not Mismatched else "does not fit the request"
+                self.frames.add(now_ns, "received", unit, pdu, request.expected.request, remark)
         if not self._pending and counters.busy_since_ns:
-            counters.busy_ns += now_ns - counters.busy_since_ns  # as `rest`, without its calls
+            counters.busy_ns += now_ns - counters.busy_since_ns  # `rest`, inlined
             counters.busy_since_ns = 0
         return events
 
     def _note_number(self, number: int, unit: int, pdu: bytes) -> None:
-        """An answer to nothing that is under way: some devices say 0, the last identifier, or always one."""
-        asked = next((asked for asked, one in self._pending.items() if one.expected.fits(unit, pdu)), None)
-        if asked is None:
+        """Record a response with an unknown identifier.
+
+        Some devices send 0, the previous one or a constant.
+        """
+        request_id = next(
+            (asked for asked, pending in self._pending.items() if pending.expected.fits(unit, pdu)), None
+        )
+        if request_id is None:
             return
-        is_late = self._quarantine.get(number) is False  # the first one with it
+        is_late = self._quarantine.get(number) is False  # the first response with this quarantined identifier
         if is_late:
             self._quarantine[number] = True
         is_double = number == self._matched
@@ -365,12 +373,12 @@ class ClientSession:
             self._matched = -1
         if self._is_misnumbered or not (is_late or is_double):
             self._is_misnumbered = True
-            self._found[asked] = number
+            self._found[request_id] = number
 
     def _forget(self, number: int) -> None:
         self._quarantine[number] = False
         if len(self._quarantine) > QUARANTINE_MAX:
-            # The oldest may be used again: in 61,000 requests at the earliest, for numbers count up.
+            # Release the oldest. Identifiers increment, so it is not reused for at least 61,000 requests.
             del self._quarantine[next(iter(self._quarantine))]
 
     def _unsent(self) -> set[int]:

@@ -1,8 +1,8 @@
 """CRC-16 of RTU frames: MODBUS over Serial Line V1.02 §6.2.2.
 
-Polynomial 0xA001 (reflected), register preset to 0xFFFF, low byte sent first. Two bytes at each step: the
-register is as wide as the step, so one look-up in a table of 65,536 replaces it, and a frame with its
-checksum leaves 0.
+Polynomial 0xA001 (reflected), register preset to 0xFFFF, low byte sent first. Each step processes two bytes,
+the width of the register, with one lookup in a table of 65,536 entries. The CRC of a frame including its
+checksum is 0.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final
 
 _POLYNOMIAL: Final = 0xA001
 PRESET: Final = 0xFFFF
-_SIZE_MAX: Final = 256  # bytes, of an RTU frame
+_SIZE_MAX: Final = 256  # maximum size of an RTU frame in bytes
 
 
 def _remainder(byte: int) -> int:
@@ -23,18 +23,21 @@ def _remainder(byte: int) -> int:
 
 
 _LAST: Final = tuple(_remainder(byte) for byte in range(256))
-_FIRST: Final = tuple(_LAST[crc & 0xFF] ^ crc >> 8 for crc in _LAST)  # a byte with another one behind it
+_FIRST: Final = tuple(_LAST[crc & 0xFF] ^ crc >> 8 for crc in _LAST)  # table for the first byte of a pair
 _WORDS: Final = tuple(struct.Struct(f"<{count}H").unpack_from for count in range(_SIZE_MAX // 2 + 1))
 
 
 @cache
 def _pairs() -> tuple[int, ...]:
-    """Made when a line first needs it: 2.5 MB that a site without lines does not pay for."""
+    """Return the two-byte lookup table. It is built on first use, which saves 2.5 MB on sites without RTU."""
     return tuple(last ^ first for last in _LAST for first in _FIRST)
 
 
 def crc16(data: bytes, start: int, size: int) -> int:
-    """The checksum of `size` bytes from `start`, 0..256 of them; 0 where the last two are their checksum."""
+    """Return the CRC of `size` bytes (0..256) from `start`.
+
+    It is 0 if they end with their correct checksum.
+    """
     crc = PRESET
     pair = _pairs()
     for word in _WORDS[size >> 1](data, start):
@@ -45,10 +48,10 @@ def crc16(data: bytes, start: int, size: int) -> int:
 
 
 def after(crc: int) -> int:
-    """What becomes of a checksum with one byte of zeros behind it."""
+    """Return the CRC after appending one zero byte to the data."""
     return crc >> 8 ^ _LAST[crc & 0xFF]
 
 
 def with_crc(data: bytes) -> bytes:
-    """Bytes and their checksum. At most 254 bytes."""
+    """Return `data`, at most 254 bytes, with its CRC appended."""
     return data + crc16(data, 0, len(data)).to_bytes(2, "little")

@@ -1,7 +1,7 @@
-"""Requests and answers in words, for people who look at a wire: the frame log, probes, errors.
+"""Human-readable descriptions of requests and responses for the frame log, probes and error messages.
 
-Addresses are those on the wire, counted from 0. Any bytes at all have words; what is no PDU of its function
-is shown as such. Terms: MODBUS Application Protocol Specification V1.1b3, clause 6.
+Addresses are zero-based, as on the wire. Any bytes can be described; malformed PDUs are labelled as such.
+Terms follow the MODBUS Application Protocol Specification V1.1b3, clause 6.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from drivers.modbus.wire.pdu_line import STATUS_BUSY, Diagnostic, event_counter,
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.core.figures import counted
 
-WORDS_SHOWN_MAX: Final = 32  # registers of one frame; more are counted
+WORDS_SHOWN_MAX: Final = 32  # registers shown per frame; the rest are only counted
 BITS_SHOWN_MAX: Final = 64
 BYTES_SHOWN_MAX: Final = 64
 EVENTS_SHOWN_MAX: Final = 8
@@ -48,7 +48,7 @@ _STREAMS: Final = {1: "basic", 2: "regular", 3: "extended", 4: "one object"}
 
 
 def request_words(pdu: bytes) -> str:
-    """A request: `read holding registers 100..109`."""
+    """Describe a request, for example `read holding registers 100..109`."""
     if not pdu:
         return "nothing"
     describe = _REQUESTS.get(pdu[0])
@@ -61,12 +61,16 @@ def request_words(pdu: bytes) -> str:
 
 
 def response_words(pdu: bytes, request: bytes = b"") -> str:
-    """An answer: `10 registers 0001 0002 …`, or what it refuses and why. With its request it can say more."""
+    """Describe a response, such as `10 registers 0001 0002 …`, or an exception. `request` adds detail."""
     if not pdu:
         return "nothing"
     if pdu[0] & EXCEPTION_FLAG:
-        what = f"{_name(pdu[0] & ~EXCEPTION_FLAG)} refused"
-        return f"{what}: {meaning(pdu[1])}" if len(pdu) == 2 else f"{what}, but malformed: {_bytes(pdu[1:])}"
+        summary = f"{_name(pdu[0] & ~EXCEPTION_FLAG)} refused"
+        return (
+            f"{summary}: {meaning(pdu[1])}"
+            if len(pdu) == 2
+            else f"{summary}, but malformed: {_bytes(pdu[1:])}"
+        )
     if request and pdu[0] != request[0]:
         return f"an answer of another function, {_name(pdu[0])}: {_bytes(pdu[1:])}"
     describe = _RESPONSES.get(pdu[0])
@@ -79,18 +83,23 @@ def response_words(pdu: bytes, request: bytes = b"") -> str:
 
 
 def exchange_words(unit: int, request: bytes, response: bytes | None) -> str:
-    """Both: `unit 1 read holding registers 100..109 → 10 registers 0001 …`; no answer where there is none."""
-    answer = "no answer" if response is None else response_words(response, request)
-    return f"unit {unit} {request_words(request)} → {answer}"
+    """Describe a request and its response, if any: `unit 1 read holding registers
+    100..109 → 10 registers …`.
+    """
+    response_text = "no answer" if response is None else response_words(response, request)
+    return f"unit {unit} {request_words(request)} → {response_text}"
 
 
-def frame_words(way: str, unit: int, pdu: bytes, request: bytes | None, note: str) -> tuple[str, str]:
-    """For the frame log: the frame's digits, and its words. `request`: None for a request itself."""
+def frame_words(direction: str, unit: int, pdu: bytes, request: bytes | None, remark: str) -> tuple[str, str]:
+    """Return a frame's hex dump and description for the frame log.
+
+    `request` is None if the frame is a request.
+    """
     digits = bytes((unit,)).hex() + " " + pdu.hex()
-    if way == "fault":
-        return digits if pdu else "", f"unit {unit} {request_words(pdu)}: {note}" if pdu else note
-    words = f" {request_words(pdu)}" if request is None else f": {response_words(pdu, request)}"
-    return digits, f"unit {unit}{words}" + (f" ({note})" if note else "")
+    if direction == "fault":
+        return digits if pdu else "", f"unit {unit} {request_words(pdu)}: {remark}" if pdu else remark
+    description = f" {request_words(pdu)}" if request is None else f": {response_words(pdu, request)}"
+    return digits, f"unit {unit}{description}" + (f" ({remark})" if remark else "")
 
 
 # --- parts -------------------------------------------------------------------------------------------------
@@ -116,27 +125,27 @@ def _span(start: int, count: int) -> str:
 def _words(data: bytes) -> str:
     if len(data) % 2:
         raise ValueError("half a register")
-    shown = data[: 2 * WORDS_SHOWN_MAX].hex(" ", 2)
+    text = data[: 2 * WORDS_SHOWN_MAX].hex(" ", 2)
     more = len(data) // 2 - WORDS_SHOWN_MAX
-    return f"{shown} … {more} more" if more > 0 else shown
+    return f"{text} … {more} more" if more > 0 else text
 
 
 def _bits(data: bytes, count: int) -> str:
     if len(data) != (count + 7) // 8:
         raise ValueError("bits and bytes differ")
-    shown = "".join("01"[bit] for bit in unpack_bits(data, min(count, BITS_SHOWN_MAX)))
-    groups = " ".join(shown[at : at + 8] for at in range(0, len(shown), 8))
+    text = "".join("01"[bit] for bit in unpack_bits(data, min(count, BITS_SHOWN_MAX)))
+    groups = " ".join(text[at : at + 8] for at in range(0, len(text), 8))
     return f"{groups} … {count - BITS_SHOWN_MAX} more" if count > BITS_SHOWN_MAX else groups
 
 
 def _bytes(data: bytes) -> str:
-    shown = data[:BYTES_SHOWN_MAX].hex(" ")
+    text = data[:BYTES_SHOWN_MAX].hex(" ")
     more = len(data) - BYTES_SHOWN_MAX
-    return f"{shown} … {more} more" if more > 0 else shown
+    return f"{text} … {more} more" if more > 0 else text
 
 
 def _text(data: bytes) -> str:
-    """ASCII as text, all else as digits."""
+    """Format printable ASCII as quoted text and anything else as hexadecimal."""
     return (
         f'"{data.decode("ascii")}"' if data.isascii() and data.decode("ascii").isprintable() else _bytes(data)
     )
@@ -299,17 +308,17 @@ def _counter(pdu: bytes, _request: bytes) -> str:
 
 def _log(pdu: bytes, _request: bytes) -> str:
     status, events, messages, log = event_log(pdu[1:])
-    shown = "; ".join(event_words(event) for event in log[:EVENTS_SHOWN_MAX])
+    text = "; ".join(event_words(event) for event in log[:EVENTS_SHOWN_MAX])
     more = f"; … {len(log) - EVENTS_SHOWN_MAX} more" if len(log) > EVENTS_SHOWN_MAX else ""
     counts = f"{_busy(status)}, {counted(events, 'event')}, {counted(messages, 'message')}"
-    return f"{counts}, newest first: {shown}{more}" if log else counts
+    return f"{counts}, newest first: {text}{more}" if log else counts
 
 
 def _server_id(pdu: bytes, _request: bytes) -> str:
-    found = server_id(pdu[1:])
-    running = {True: ", runs", False: ", stopped", None: ""}[found.is_running()]
-    return f"server id {_text(found.data) if not running else _text(found.data[:1])}{running}" + (
-        f", {_text(found.data[2:])}" if running and len(found.data) > 2 else ""
+    parsed = server_id(pdu[1:])
+    running = {True: ", runs", False: ", stopped", None: ""}[parsed.is_running()]
+    return f"server id {_text(parsed.data) if not running else _text(parsed.data[:1])}{running}" + (
+        f", {_text(parsed.data[2:])}" if running and len(parsed.data) > 2 else ""
     )
 
 
@@ -328,11 +337,11 @@ def _queue(pdu: bytes, _request: bytes) -> str:
 def _identified(pdu: bytes, _request: bytes) -> str:
     if pdu[1] != DEVICE_IDENTIFICATION:
         return f"encapsulated interface transport, MEI type {pdu[1]}: {_bytes(pdu[2:])}"
-    found = device_identification(pdu[3:])
+    parsed = device_identification(pdu[3:])
     objects = ", ".join(
-        f"{OBJECT_NAMES.get(key, f'object {key}')} {_text(value)}" for key, value in found.objects
+        f"{OBJECT_NAMES.get(key, f'object {key}')} {_text(value)}" for key, value in parsed.objects
     )
-    more = "" if found.next_object is None else f", more from object {found.next_object}"
+    more = "" if parsed.next_object is None else f", more from object {parsed.next_object}"
     return f"{objects or 'no objects'}{more}"
 
 

@@ -1,7 +1,7 @@
-"""What client and server on a serial line share: how frames look, what times are kept, and the own echo.
+"""Serial line support shared by client and server: framing modes, timing and echo removal.
 
-MODBUS over Serial Line V1.02. The same sessions work over TCP, where a converter keeps the times of the line:
-there frames are only cut by length and checksum, and nothing is waited for before sending.
+See MODBUS over Serial Line V1.02. The same sessions work over TCP, where a converter handles the line timing.
+Frames are then delimited only by length and checksum, and there is no delay before sending.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from drivers.modbus.wire import rtu
 from drivers.modbus.wire.client import Counters
 from drivers.modbus.wire.rtu import Frame, Hears
 
-ADDRESS_MAX: Final = 247  # of a single slave, §2.2; 248 to 255 are reserved
+ADDRESS_MAX: Final = 247  # highest slave address, §2.2; 248 to 255 are reserved
 BROADCAST: Final = 0  # address of all slaves, §2.2
 TURNAROUND_NS: Final = 100_000_000  # after a broadcast, §2.4.1: "typically from 100 ms to 200 ms"
 _RTU_CHARACTER_BITS: Final = 11  # §2.5.1
-_FAST_BAUD: Final = 19_200  # above it the silence does not shrink any more, §2.5.1.1
+_FAST_BAUD: Final = 19_200  # above this rate the inter-frame silence is fixed, §2.5.1.1
 _FAST_SILENCE_NS: Final = 1_750_000
-_ASCII_PATIENCE_NS: Final = 1_000_000_000  # between two characters of a frame, §2.5.2.1
-LATENCY_NS: Final = 20_000_000  # USB adapters hand bytes over every 16 ms, schedulers later still
-TCP_PATIENCE_NS: Final = 100_000_000  # between two segments that carry one frame
+_ASCII_PATIENCE_NS: Final = 1_000_000_000  # inter-character timeout, §2.5.2.1
+LATENCY_NS: Final = 20_000_000  # USB adapters deliver bytes every 16 ms, plus scheduling delay
+TCP_PATIENCE_NS: Final = 100_000_000  # timeout between two TCP segments of one frame
 
 
 class Mode(enum.Enum):
@@ -35,21 +35,21 @@ class Mode(enum.Enum):
     ASCII = "ascii"
 
     def encode(self, unit: int, pdu: bytes) -> bytes:
-        """A frame as bytes."""
+        """Encode a unit address and PDU as a frame in this mode."""
         return rtu.encode(unit, pdu) if self is Mode.RTU else ascii_.encode(unit, pdu)
 
     def size(self, pdu_size: int) -> int:
-        """Characters that a PDU takes on the line."""
+        """Return the frame length in characters for a PDU of `pdu_size` bytes."""
         return pdu_size + rtu.OVERHEAD if self is Mode.RTU else 2 * pdu_size + ascii_.OVERHEAD
 
 
 class Timing(msgspec.Struct, frozen=True, kw_only=True):
-    """The times of one line, in ns. Make one with `serial` or `over_tcp`."""
+    """The timing parameters of a serial line, in ns. Create them with `serial` or `over_tcp`."""
 
-    character_ns: int  # time of one character on the wire; 0 where there is no wire to wait for
-    silence_ns: int  # nothing is sent sooner after anything that was heard or sent
-    patience_ns: int  # what was begun and is not continued for so long is given up
-    quiet_ns: int  # after a time-out nothing is sent until nothing was heard for so long
+    character_ns: int  # transmission time of one character; 0 over TCP
+    silence_ns: int  # minimum idle time before sending
+    patience_ns: int  # an incomplete frame is discarded after this time without data
+    quiet_ns: int  # idle time required before sending after a timeout
     turnaround_ns: int = TURNAROUND_NS
 
     @classmethod
@@ -62,10 +62,11 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
         latency_ns: int = LATENCY_NS,
         turnaround_ns: int = TURNAROUND_NS,
     ) -> Timing:
-        """A serial port. `character_bits`: with start, parity and stop bits.
+        """Return the timing for a serial port.
 
-        `latency_ns`: how late the port may hand over what came. RTU keeps 3.5 characters of silence before a
-        frame, or 1.75 ms above 19,200 baud (§2.5.1.1); ASCII needs none.
+        `character_bits` includes start, parity and stop bits. `latency_ns` is the port's maximum delay in
+        delivering received data. RTU needs 3.5 characters of silence before a frame, or 1.75 ms above 19,200
+        baud (§2.5.1.1); ASCII needs none.
         """
         character_ns = -(-character_bits * 1_000_000_000 // baud)
         silence_ns = _FAST_SILENCE_NS if baud > _FAST_BAUD else -(-character_ns * 7 // 2)
@@ -80,7 +81,7 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def over_tcp(cls, *, patience_ns: int = TCP_PATIENCE_NS, turnaround_ns: int = TURNAROUND_NS) -> Timing:
-        """A converter at the end of a TCP connection, which keeps the silence on its line itself."""
+        """Return the timing for a TCP-to-serial converter, which handles the inter-frame silence itself."""
         return cls(
             character_ns=0,
             silence_ns=0,
@@ -91,41 +92,42 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Framer(Protocol):
-    """Cuts what is heard into frames; `rtu.Framer`, `ascii.Framer`."""
+    """Splits received data into frames. Implemented by `rtu.Framer` and `ascii.Framer`."""
 
     @property
     def buffered(self) -> int:
-        """Bytes held back, waiting for the rest of their frame."""
+        """The number of buffered bytes of an incomplete frame."""
         ...
 
     def expect(self, beginnings: Iterable[bytes], pdu_size: int = 0) -> None:
-        """Frames that begin so are taken where their function does not tell their length."""
+        """Accept frames with these prefixes even if their function code does not determine their length."""
         ...
 
     def feed(self, data: bytes, frames: list[Frame]) -> None:
-        """Append the frames that are complete now to `frames`."""
+        """Parse `data` and append the completed frames to `frames`."""
         ...
 
     def silence(self, frames: list[Frame]) -> None:
-        """Nothing came for `Timing.patience_ns`."""
+        """Flush the buffer after no data has arrived for `Timing.patience_ns`."""
         ...
 
     def clear(self) -> None:
-        """The line is another one now."""
+        """Discard buffered data after the connection has been replaced."""
         ...
 
 
-def framer(mode: Mode, hears: Hears, counters: Counters, *, own: Iterable[int] = ()) -> Framer:
-    """A new one for a line."""
-    return rtu.Framer(hears, counters, own=own) if mode is Mode.RTU else ascii_.Framer(counters)
+def framer(mode: Mode, frame_kinds: Hears, counters: Counters, *, own: Iterable[int] = ()) -> Framer:
+    """Create the RTU or ASCII framer for a line."""
+    return rtu.Framer(frame_kinds, counters, own=own) if mode is Mode.RTU else ascii_.Framer(counters)
 
 
 class Echo:
-    """Takes back off the line what was sent, where an adapter returns it: two wires, one receiver always on.
+    """Removes the echo of sent frames on two-wire adapters whose receiver is always on.
 
-    An echo is known by being exactly what was sent. Where the next thing heard could not begin like that, it
-    is taken off unasked, and from then on expected. A write that is answered by its own repetition cannot be
-    told from its echo: an adapter with an echo must be configured (`is_expected`) for writes to be confirmed.
+    An echo is recognised by being identical to the sent frame. If no valid frame could start with those
+    bytes, the echo is removed automatically and expected from then on. A write response that repeats the
+    request is indistinguishable from an echo, so an echoing adapter must be configured (`is_expected`) for
+    writes to be confirmed.
     """
 
     __slots__ = ("_awaited", "_configured", "_counters", "_is_expected", "_matched")
@@ -134,21 +136,24 @@ class Echo:
         self._counters: Final = counters
         self._configured: Final = is_expected
         self._is_expected = is_expected
-        self._awaited = b""  # what was sent, while its echo may still come
-        self._matched = 0  # bytes of it that came back
+        self._awaited = b""  # the sent frame whose echo may still arrive
+        self._matched = 0  # number of its bytes echoed so far
 
     @property
     def is_expected(self) -> bool:
-        """Whether everything sent comes back."""
+        """Whether every sent frame is expected to be echoed."""
         return self._is_expected
 
     def sent(self, frame: bytes, *, is_unlike_answer: bool) -> None:
-        """A frame goes out. `is_unlike_answer`: nothing good that is heard next can be the same bytes."""
+        """Record a sent frame.
+
+        `is_unlike_answer` means that the next valid frame cannot be identical to it.
+        """
         self._matched = 0
         self._awaited = frame if self._is_expected or is_unlike_answer else b""
 
     def strip(self, data: bytes) -> bytes:
-        """What was heard, without the echo. A part of one is held back until it is known to be none."""
+        """Return `data` without the echo. A partial match is buffered until it completes or diverges."""
         awaited, matched = self._awaited, self._matched
         if not awaited:
             return data
@@ -163,16 +168,16 @@ class Echo:
         return self.held() + data
 
     def held(self) -> bytes:
-        """What was held back: no more of it is an echo."""
-        held = self._awaited[: self._matched]
+        """Stop waiting for the echo and return the buffered partial match."""
+        buffered = self._awaited[: self._matched]
         if self._awaited and self._is_expected:
             self._counters.collisions += 1
         self._awaited = b""
         self._matched = 0
-        return held
+        return buffered
 
     def clear(self) -> None:
-        """The line is another one now."""
+        """Reset the echo state after the connection has been replaced."""
         self._awaited = b""
         self._matched = 0
         self._is_expected = self._configured

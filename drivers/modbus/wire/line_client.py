@@ -1,13 +1,13 @@
-"""Client side of a serial line, RTU or ASCII, on a port or over TCP: one request at a time, and its answer.
+"""The client session for RTU or ASCII framing, on a serial port or over TCP, with one request at a time.
 
-MODBUS over Serial Line V1.02 §2.4.1 (master states). A line has no transaction identifiers. What can be done
-without them is done: an answer must have the request's address, function, count and echo; one from another
-slave is late, and waiting goes on; after a time-out nothing is sent until the line is silent; and a request
-whose answer would look like one still owed to an earlier request waits until that one came, or until twice
-the time for it is over.
+See MODBUS over Serial Line V1.02 §2.4.1 (master states). Serial frames have no transaction identifiers, so
+other safeguards apply. A response must match the request's address, function, count and echo. A response from
+another slave counts as late, and waiting continues. After a timeout, nothing is sent until the line is idle.
+If a request's response would look like one that is still outstanding, the request waits until that one
+arrives or twice its timeout has passed.
 
-What remains: an answer later than that, to a request of the same shape to the same slave, is taken for the
-answer to the newer one. Only a timeout longer than the slave's worst delay excludes it.
+An even later response can still be mistaken for that of a newer request of the same shape to the same slave.
+Only a timeout longer than the slave's worst delay prevents this.
 """
 
 from __future__ import annotations
@@ -34,7 +34,8 @@ from gateway.core.frames import FrameLog
 from gateway.core.session import Address
 
 _WRITES: Final = frozenset({5, 6, 8, 15, 16, 21, 22})
-_PROBABLE_PDU_SIZE: Final = 64  # of an answer whose length the slave chooses, for the time it takes
+# assumed size of a variable-length response, for estimating its transmission time
+_PROBABLE_PDU_SIZE: Final = 64
 
 
 class _Pending(msgspec.Struct, gc=False):
@@ -55,42 +56,42 @@ class _Pending(msgspec.Struct, gc=False):
 
 
 class _Owed(NamedTuple):
-    """An answer that did not come in time, and may come yet."""
+    """A response that timed out but may still arrive."""
 
     expected: Expected
     until_ns: int
 
     def looks_like(self, other: Expected) -> bool:
-        """Whether it would be taken for the answer to another request."""
+        """Return whether this response could be mistaken for the response to a different request."""
         return self.expected.request != other.request and self.has_look_of(other)
 
     def has_look_of(self, other: Expected) -> bool:
-        """Whether nobody can tell it from the answer to the other."""
+        """Return whether this response has the same head and size as `other`."""
         return (self.expected.head, self.expected.size) == (other.head, other.size)
 
 
 def _fits(expected: Expected, pdu: bytes) -> bool:
-    """Whether it may be the answer, by its look."""
+    """Return whether `pdu` has the form of the expected response or of an exception response to it."""
     if len(pdu) == 2 and pdu[0] == expected.head[0] | EXCEPTION_FLAG:
         return True
     return pdu.startswith(expected.head) and len(pdu) == (expected.size or len(pdu))
 
 
 def _may_repeat(expected: Expected) -> bool:
-    """Whether a good answer may be the very bytes of the request."""
+    """Return whether a valid response could be identical to the request."""
     request = expected.request
     return request.startswith(expected.head) and (expected.size or len(request)) == len(request)
 
 
 class LineClientSession:
-    """One line, any number of slaves; the verbs of `ClientSession`, so that a driver sees no difference."""
+    """A client session for one serial line with any number of slaves. Same interface as `ClientSession`."""
 
     ignores_sent: Final = True
-    is_doubtful: Final = False  # what is owed is waited for
+    is_doubtful: Final = False  # always false: the session itself waits for outstanding responses
     in_flight_max: Final = 1
 
     def __init__(self, *, mode: Mode, timing: Timing, has_echo: bool = False) -> None:
-        """`has_echo`: the adapter returns what is sent, see `line.Echo`."""
+        """`has_echo` means that the adapter echoes sent data; see `line.Echo`."""
         self.counters: Final = Counters()
         self.frames: Final = FrameLog(frame_words)
         self._mode: Final = mode
@@ -98,28 +99,30 @@ class LineClientSession:
         self._framer: Final[Framer] = framer(mode, Hears.RESPONSES, self.counters)
         self._echo: Final = Echo(self.counters, is_expected=has_echo)
         self._pending: _Pending | None = None
-        self._owed: dict[int, _Owed] = {}  # by address, so 256 at most
-        self._clear_ns = 0  # nothing is sent before
+        self._owed: dict[int, _Owed] = {}  # outstanding late responses by unit address, so at most 256
+        self._clear_ns = 0  # earliest time to send
         self._heard_ns = 0
-        self._is_draining = False  # after a time-out: until the line was silent
-        self._is_ripe = False  # the owner was told that sending is due
+        self._is_draining = False  # waiting for the line to go idle after a timeout
+        self._is_ripe = False  # the caller has been notified that it can send
 
     @property
     def in_flight(self) -> int:
-        """As of `ClientSession`."""
+        """The number of requests awaiting a response: 0 or 1."""
         return int(self._pending is not None)
 
     def capacity(self) -> int:
-        """How many more requests may be made now: 1 or 0."""
+        """Return how many more requests can be made now: 1 or 0."""
         return 0 if self._pending is not None else 1
 
     def request(self, unit: int, pdu: bytes, *, token: object, timeout_ns: int, now_ns: int) -> None:
-        """Send a request built by `wire.pdu`, as soon as the line is free; exactly one event with this token
-        follows. Address 0 goes to all slaves, writes only: `Broadcast` follows, for none of them answers.
+        """Queue a request built by `wire.pdu` until the line is free.
 
-        The time runs from when the request is on the wire, and the characters of both frames come on top.
-        Raises `LocalProtocolError` when there is no capacity, the unit is not 0..255, a read is sent to all,
-        or the PDU is none of ours.
+        Exactly one event with `token` will follow.
+
+        Unit 0 broadcasts a write, which gets no response and yields a `Broadcast` event. The timeout starts
+        when the request is sent and is extended by the transmission time of both frames. Raises
+        `LocalProtocolError` if there is no capacity, the unit is not 0..255, a read is broadcast, or the PDU
+        is not a valid request.
         """
         if self._pending is not None:
             raise LocalProtocolError("request: one is in flight already; ask capacity()")
@@ -143,11 +146,11 @@ class LineClientSession:
         self.counters.busy_since_ns = now_ns
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
-        """Match the answer to the request. Never raises: what is no frame is counted and passed over."""
+        """Parse received data and match the response to the request. Invalid data is counted and skipped."""
         self._heard_ns = now_ns
         rest_ns = self._timing.quiet_ns if self._is_draining else self._timing.silence_ns
         is_waiting = self._pending is not None and not self._pending.was_sent
-        # Who answers has heard all of it: a port that is faster than its baud rate is not waited for.
+        # A response proves that the request was fully sent, even if the port is faster than its baud rate.
         self._clear_ns = max(now_ns + rest_ns, self._clear_ns if is_waiting else 0)
         self._is_ripe = False
         data = self._echo.strip(data)
@@ -160,11 +163,11 @@ class LineClientSession:
         return self._match(frames, now_ns)
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """The request, once the line was silent long enough."""
+        """Return the request frame once the line has been idle long enough."""
         pending = self._pending
         if pending is None or pending.was_sent or now_ns < self._clear_ns:
             return []
-        self._settle()  # what was begun before is not the answer
+        self._settle()  # data received before the request cannot be its response
         self._is_draining = False
         timing = self._timing
         pending.sent_ns = now_ns
@@ -176,8 +179,8 @@ class LineClientSession:
             self._echo.sent(pending.frame, is_unlike_answer=True)
         else:
             size = expected.size or _PROBABLE_PDU_SIZE
-            answer_ns = self._mode.size(size) * timing.character_ns
-            pending.deadline_ns = on_wire_ns + pending.timeout_ns + answer_ns
+            response_ns = self._mode.size(size) * timing.character_ns
+            pending.deadline_ns = on_wire_ns + pending.timeout_ns + response_ns
             self._echo.sent(pending.frame, is_unlike_answer=not _may_repeat(expected))
             self._framer.expect((bytes((expected.unit, expected.request[0])),), expected.size)
         if self.frames.until_ns:
@@ -185,13 +188,14 @@ class LineClientSession:
         return [pending.frame]
 
     def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """Nothing depends on it."""
+        """Return no events: this session ignores send completion."""
         return []
 
     def lost(self, now_ns: int) -> list[Event]:
-        """Fail the request, and be ready for the line once more.
+        """Fail the pending request and reset the session for a new connection.
 
-        What is owed stays so: a converter passes a slave's late answer on to whoever is connected then.
+        Outstanding responses are remembered, because a converter forwards late responses to the next
+        connection.
         """
         pending, self._pending = self._pending, None
         if pending is not None and pending.was_sent and not pending.is_broadcast:
@@ -204,7 +208,9 @@ class LineClientSession:
         return [] if pending is None else [Lost(pending.token, pending.was_sent)]
 
     def deadline_ns(self) -> int | None:
-        """When the line is free for the request, its time is over, or what was begun is given up."""
+        """Return the next deadline: the line becomes free, the request times out, or a
+        partial frame expires.
+        """
         deadline_ns = self._heard_ns + self._timing.patience_ns if self._framer.buffered else None
         pending = self._pending
         if pending is None:
@@ -215,7 +221,7 @@ class LineClientSession:
         return mine_ns if deadline_ns is None else min(mine_ns, deadline_ns)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
-        """Give up what was begun, time out what is due; call `to_send` after it."""
+        """Discard an expired partial frame and time out an expired request. Call `to_send` afterwards."""
         events: list[Event] = []
         if self._framer.buffered and now_ns >= self._heard_ns + self._timing.patience_ns:
             events = self._match(self._settle(), now_ns)
@@ -223,10 +229,10 @@ class LineClientSession:
         if pending is None:
             return events
         if not pending.was_sent and now_ns >= self._clear_ns:
-            self._is_ripe = True  # the owner sends now, or cannot: time is all there is left to wait for
+            self._is_ripe = True  # the caller sends now if it can; only the timeout remains to be scheduled
         if now_ns < pending.deadline_ns:
             return events
-        if pending.was_sent:  # the answer may be there, behind something that was begun
+        if pending.was_sent:  # the response may be buffered behind a partial frame
             events += self._match(self._settle(), now_ns)
         if self._pending is not None:
             events.append(self._give_up(self._pending, now_ns))
@@ -240,8 +246,8 @@ class LineClientSession:
             return Broadcast(pending.token, pending.sent_ns)
         self.counters.timeouts += 1
         if self.frames.until_ns:
-            note = "no answer in time" if pending.was_sent else "not sent: the line was never silent"
-            self.frames.add(now_ns, "fault", pending.expected.unit, pending.expected.request, None, note)
+            remark = "no answer in time" if pending.was_sent else "not sent: the line was never silent"
+            self.frames.add(now_ns, "fault", pending.expected.unit, pending.expected.request, None, remark)
         if pending.was_sent:
             self._owed[pending.expected.unit] = _Owed(pending.expected, now_ns + pending.timeout_ns)
             self._drain(now_ns)
@@ -252,11 +258,11 @@ class LineClientSession:
         self._clear_ns = max(self._clear_ns, now_ns + self._timing.quiet_ns)
 
     def _settle(self) -> list[Frame]:
-        """No more comes of what was begun: the frames that were behind it."""
+        """Discard the partial frame and return any complete frames buffered after it."""
         frames: list[Frame] = []
-        held = self._echo.held()
-        if held:
-            self._framer.feed(held, frames)
+        buffered = self._echo.held()
+        if buffered:
+            self._framer.feed(buffered, frames)
         self._framer.silence(frames)
         return frames
 
@@ -269,7 +275,7 @@ class LineClientSession:
         return events
 
     def _judge(self, unit: int, pdu: bytes, now_ns: int) -> Event | None:
-        """What a frame is to the request; None where it is none of its answers."""
+        """Return the event for a received frame, or None if it is not a response to the pending request."""
         pending, owed = self._pending, self._owed.get(unit)
         if pending is None or not pending.was_sent or pending.is_broadcast or unit != pending.expected.unit:
             self._owed.pop(unit, None)
@@ -283,14 +289,15 @@ class LineClientSession:
         self._pending = None
         self.counters.rest(now_ns)
         if self.frames.until_ns:
-            note = "" if event.__class__ is not Mismatched else "does not fit the request"
-            self.frames.add(now_ns, "received", unit, pdu, pending.expected.request, note)
+            remark = "" if event.__class__ is not Mismatched else "does not fit the request"
+            self.frames.add(now_ns, "received", unit, pdu, pending.expected.request, remark)
         if event.__class__ is Mismatched:
             self._drain(now_ns)
         elif owed is not None:
             if now_ns >= owed.until_ns:
                 del self._owed[unit]
-            elif owed.has_look_of(pending.expected):  # this may have been the one owed: another is to come
+            # this may have been the late response, so expect another
+            elif owed.has_look_of(pending.expected):
                 until_ns = max(owed.until_ns, pending.sent_ns + 2 * pending.timeout_ns)
                 self._owed[unit] = _Owed(pending.expected, until_ns)
         return event

@@ -1,7 +1,7 @@
-"""A server on a serial line: broadcasts, listen only mode, and the counters that diagnostics read.
+"""Serial line server behaviour: broadcasts, listen only mode and diagnostic counters.
 
-MODBUS Application Protocol Specification V1.1b3, clauses 6.8 to 6.10. Framing is not here: the session of the
-line tells every frame it found (`answer`, `overheard`) and every fault (`damaged`, `overran`).
+See MODBUS Application Protocol Specification V1.1b3, clauses 6.8 to 6.10. The session does the framing and
+reports each frame (`answer`, `overheard`) and each error (`damaged`, `overran`).
 """
 
 from __future__ import annotations
@@ -27,18 +27,18 @@ from drivers.modbus.wire.pdu_line import (
 )
 from drivers.modbus.wire.respond import Answers, Open, Reply
 
-BROADCAST: Final = 0  # the address of all, Serial Line V1.02 §2.2
-_WORD: Final = 0xFFFF  # counters begin again at 0 behind it
+BROADCAST: Final = 0  # the broadcast address, Serial Line V1.02 §2.2
+_WORD: Final = 0xFFFF  # counters wrap around to 0 after this
 _COMMUNICATION_ERROR: Final = 1 << 1  # bits of a receive event, clause 6.10
 _CHARACTER_OVERRUN: Final = 1 << 4
-_LISTENING_ONLY: Final = 1 << 5  # of both kinds of event
+_LISTENING_ONLY: Final = 1 << 5  # used in both receive and send events
 _BROADCAST_RECEIVED: Final = 1 << 6
 # Bits of a send event by exception code.
 _EXCEPTION_SENT: Final = {1: 1, 2: 1, 3: 1, 4: 2, 5: 4, 6: 4, 7: 8}
 
 
 class UnitState:
-    """What one unit counts since it was started, restarted or cleared, and its event log."""
+    """The event log of one unit, and its diagnostic counters since the last start, restart or clear."""
 
     def __init__(self) -> None:
         self.log = b""  # the newest first, at most EVENTS_MAX
@@ -46,7 +46,7 @@ class UnitState:
         self.clear(messages=0, damaged=0, overruns=0)
 
     def clear(self, *, messages: int, damaged: int, overruns: int) -> None:
-        """Count on from here: the counts of the line now are this unit's zero."""
+        """Reset the counters. The line's current counts become this unit's baseline."""
         self.since_messages = messages
         self.since_damaged = damaged
         self.since_overruns = overruns
@@ -59,50 +59,52 @@ class UnitState:
         self.diagnostic_register = 0
 
     def note(self, event: int) -> None:
-        """Put an event before the others; the oldest falls off."""
+        """Add an event to the front of the log, dropping the oldest if it is full."""
         self.log = bytes((event,)) + self.log[: EVENTS_MAX - 1]
 
 
 class LineServer:
-    """Answers what comes over a serial line, and counts for functions 8, 11 and 12, each unit apart."""
+    """Responds to serial line requests and keeps per-unit counters for functions 8, 11 and 12."""
 
     def __init__(self, responder: Answers, *, set_delimiter: Callable[[int], None] | None = None) -> None:
-        """`set_delimiter(character)`: what ends ASCII frames from now on; None where the line is RTU."""
+        """`set_delimiter(character)` changes the ASCII frame delimiter. It is None on an RTU line."""
         self.model: Final = responder.model
-        self.messages = 0  # frames with a good check, whoever they were for
+        self.messages = 0  # frames with a valid checksum, for any unit
         self.damaged_frames = 0
         self.overruns = 0
         self._responder: Final = responder
-        self.set_delimiter = set_delimiter  # of the session, which is made after this
+        self.set_delimiter = set_delimiter  # assigned later, because the session is created after this object
         self._units: Final[dict[int, UnitState]] = {}
 
     def unit(self, unit: int) -> UnitState:
-        """What that unit has counted."""
+        """Return the diagnostic state of a unit, creating it on first use."""
         state = self._units.get(unit)
         if state is None:
             state = self._units[unit] = UnitState()
         return state
 
-    # What the session tells
+    # Callbacks from the session
 
     def overheard(self) -> None:
-        """A good frame that is not for us: another's request, or its answer."""
+        """Count a valid request or response that belongs to another slave."""
         self.messages += 1
 
     def damaged(self) -> None:
-        """A frame with a wrong CRC or LRC: whose it was cannot be known, so all units note it."""
+        """Count a frame with a wrong CRC or LRC. Its address is unknown, so all units log it."""
         self.damaged_frames += 1
         for state in self._units.values():
             state.note(RECEIVED | _COMMUNICATION_ERROR | _listening(state))
 
     def overran(self) -> None:
-        """Characters were lost because they came faster than they were read."""
+        """Count a character overrun: data arrived faster than it was read."""
         self.overruns += 1
         for state in self._units.values():
             state.note(RECEIVED | _CHARACTER_OVERRUN | _listening(state))
 
     def answer(self, unit: int, pdu: bytes) -> Reply | None:
-        """The answer to a frame; None where there is none: another's unit, a broadcast, listen only mode."""
+        """Return the response to a frame, or None for another slave's unit, a broadcast
+        or listen only mode.
+        """
         self.messages += 1
         if unit == BROADCAST:
             self._broadcast(pdu)
@@ -117,7 +119,7 @@ class LineServer:
             self._execute(state, pdu, reply)
         return reply
 
-    # Inside
+    # Internals
 
     def _broadcast(self, pdu: bytes) -> None:
         served = [number for number in range(1, 248) if self.model.has_unit(number)]
@@ -173,31 +175,35 @@ class LineServer:
         return bytes((pdu[0], len(body))) + body
 
     def _diagnose(self, state: UnitState, pdu: bytes) -> bytes | None:
-        """Clause 6.8.1; the order of the checks is that of figure 18."""
-        what = pdu[1] << 8 | pdu[2] if len(pdu) > 2 else -1
-        is_restart = what == Diagnostic.RESTART_COMMUNICATIONS_OPTION
+        """Build the response to a diagnostics request (clause 6.8.1), with checks in
+        the order of figure 18.
+        """
+        sub_function = pdu[1] << 8 | pdu[2] if len(pdu) > 2 else -1
+        is_restart = sub_function == Diagnostic.RESTART_COMMUNICATIONS_OPTION
         if state.is_listening_only and not is_restart:
             return None
-        if what >= 0 and what not in _SUPPORTED - ({3} if self.set_delimiter is None else set()):
+        if sub_function >= 0 and sub_function not in _SUPPORTED - (
+            {3} if self.set_delimiter is None else set()
+        ):
             return exception_response(pdu[0], ExceptionCode.ILLEGAL_FUNCTION)
-        if what == Diagnostic.RETURN_QUERY_DATA and len(pdu) % 2:
+        if sub_function == Diagnostic.RETURN_QUERY_DATA and len(pdu) % 2:
             return pdu
-        if len(pdu) != ADDRESS_AND_WORD.size or not _is_data_legal(what, pdu[3], pdu[4]):
+        if len(pdu) != ADDRESS_AND_WORD.size or not _is_data_legal(sub_function, pdu[3], pdu[4]):
             return None if is_restart and state.is_listening_only else _refused(pdu)
-        value = self._count_of(state, what)
+        value = self._count_of(state, sub_function)
         if value is not None:
             return pdu[:3] + (value & _WORD).to_bytes(2, "big")
-        return None if state.is_listening_only or what == Diagnostic.FORCE_LISTEN_ONLY_MODE else pdu
+        return None if state.is_listening_only or sub_function == Diagnostic.FORCE_LISTEN_ONLY_MODE else pdu
 
     def _execute(self, state: UnitState, pdu: bytes, reply: Reply | None) -> None:
-        """What a diagnostic changes, once it was answered and counted."""
+        """Apply the side effects of a diagnostics request after it has been answered and counted."""
         is_refused = isinstance(reply, bytes) and reply[0] & EXCEPTION_FLAG
         if is_refused or len(pdu) != ADDRESS_AND_WORD.size:
             return
-        what = pdu[1] << 8 | pdu[2]
-        if not _is_data_legal(what, pdu[3], pdu[4]):
+        sub_function = pdu[1] << 8 | pdu[2]
+        if not _is_data_legal(sub_function, pdu[3], pdu[4]):
             return
-        if what == Diagnostic.RESTART_COMMUNICATIONS_OPTION:
+        if sub_function == Diagnostic.RESTART_COMMUNICATIONS_OPTION:
             state.clear(messages=self.messages, damaged=self.damaged_frames, overruns=self.overruns)
             state.is_listening_only = False
             if pdu[3] << 8 | pdu[4] == CLEAR_EVENT_LOG:
@@ -205,18 +211,18 @@ class LineServer:
             state.note(RESTARTED)
         elif state.is_listening_only:
             return
-        elif what == Diagnostic.FORCE_LISTEN_ONLY_MODE:
+        elif sub_function == Diagnostic.FORCE_LISTEN_ONLY_MODE:
             state.is_listening_only = True
             state.note(ENTERED_LISTEN_ONLY)
-        elif what == Diagnostic.CLEAR_COUNTERS_AND_DIAGNOSTIC_REGISTER:
+        elif sub_function == Diagnostic.CLEAR_COUNTERS_AND_DIAGNOSTIC_REGISTER:
             state.clear(messages=self.messages, damaged=self.damaged_frames, overruns=self.overruns)
-        elif what == Diagnostic.CLEAR_OVERRUN_COUNTER_AND_FLAG:
+        elif sub_function == Diagnostic.CLEAR_OVERRUN_COUNTER_AND_FLAG:
             state.since_overruns = self.overruns
-        elif what == Diagnostic.CHANGE_ASCII_INPUT_DELIMITER and self.set_delimiter is not None:
+        elif sub_function == Diagnostic.CHANGE_ASCII_INPUT_DELIMITER and self.set_delimiter is not None:
             self.set_delimiter(pdu[3])
 
-    def _count_of(self, state: UnitState, what: int) -> int | None:
-        match what:
+    def _count_of(self, state: UnitState, sub_function: int) -> int | None:
+        match sub_function:
             case Diagnostic.RETURN_DIAGNOSTIC_REGISTER:
                 return state.diagnostic_register
             case Diagnostic.RETURN_BUS_MESSAGE_COUNT:
@@ -251,8 +257,10 @@ def _refused(pdu: bytes) -> bytes:
     return exception_response(pdu[0], ExceptionCode.ILLEGAL_DATA_VALUE)
 
 
-def _is_data_legal(what: int, high: int, low: int) -> bool:
-    """Whether the data field is one of those in the tables of clause 6.8.1."""
-    if what == Diagnostic.CHANGE_ASCII_INPUT_DELIMITER:
+def _is_data_legal(sub_function: int, high: int, low: int) -> bool:
+    """Return whether the data field is allowed by the tables in clause 6.8.1."""
+    if sub_function == Diagnostic.CHANGE_ASCII_INPUT_DELIMITER:
         return low == 0
-    return low == 0 and (high == 0 or (what == Diagnostic.RESTART_COMMUNICATIONS_OPTION and high == 0xFF))
+    return low == 0 and (
+        high == 0 or (sub_function == Diagnostic.RESTART_COMMUNICATIONS_OPTION and high == 0xFF)
+    )

@@ -1,8 +1,8 @@
-"""Server side of a serial line, RTU or ASCII, on a port or over TCP: one or several slaves among others.
+"""The server session for RTU or ASCII framing, on a serial port or over TCP, for one or more slaves.
 
-MODBUS over Serial Line V1.02 §2.4.2 (slave states). On a shared wire the others' requests and their answers
-are heard too: they are told apart by length and checksum, counted, and nothing is said to them. An answer
-waits for the silence behind its request, and is dropped if anybody speaks first: its client has given it up.
+See MODBUS over Serial Line V1.02 §2.4.2 (slave states). On a shared bus, traffic of other slaves is also
+received; it is delimited by length and checksum, counted and ignored. A response waits for the silence after
+its request. It is dropped if another frame arrives first, because the client has stopped waiting.
 """
 
 from __future__ import annotations
@@ -24,27 +24,30 @@ from drivers.modbus.wire.server import OPEN_MAX, QUEUED_BYTES_MAX, Indication
 from gateway.core.errors import LocalProtocolError
 from gateway.core.session import Address
 
-QUEUED_MAX: Final = QUEUED_BYTES_MAX // PDU_SIZE_MAX  # answers; what comes above it over TCP is not answered
+# maximum queued responses; further requests over TCP get no response
+QUEUED_MAX: Final = QUEUED_BYTES_MAX // PDU_SIZE_MAX
 
 
 class Station(Protocol):
-    """What answers on a line, for all its slaves."""
+    """The request handler for all slaves that the gateway serves on a line."""
 
     def answer(self, unit: int, pdu: bytes) -> Reply | None:
-        """The answer to a request for one of our addresses or, 0, for all; None where there is none."""
+        """Return the response to a request for a served unit or for broadcast address 0, or None if it has
+        none.
+        """
         ...
 
     def overheard(self) -> None:
-        """A good frame that is not for us."""
+        """Count a valid frame that belongs to another slave."""
         ...
 
     def damaged(self) -> None:
-        """Something like a frame, with a wrong checksum or cut short."""
+        """Count a frame that is truncated or has a wrong checksum."""
         ...
 
 
 class _Slot(msgspec.Struct, gc=False):
-    """A place in the order of answers: `answer` is b"" while its write's outcome is open."""
+    """An entry in the ordered response queue. `answer` is b"" while the result of its write is pending."""
 
     unit: int
     answer: bytes
@@ -53,7 +56,10 @@ class _Slot(msgspec.Struct, gc=False):
 
 
 class LineServerSession:
-    """The slaves of this gateway on one line. `counters.late`: answers dropped because the line went on."""
+    """The server session of one line.
+
+    `counters.late` counts responses dropped because a newer frame arrived.
+    """
 
     ignores_sent: Final = True
 
@@ -66,7 +72,7 @@ class LineServerSession:
         timing: Timing,
         has_echo: bool = False,
     ) -> None:
-        """`units`: our addresses, 1..247. `has_echo`: the adapter returns what is sent, see `line.Echo`."""
+        """`units` are the served addresses, 1..247. `has_echo` means the adapter echoes; see `line.Echo`."""
         for unit in units:
             if not BROADCAST < unit <= ADDRESS_MAX:
                 raise LocalProtocolError(f"unit: found {unit}, expected 1..{ADDRESS_MAX}")
@@ -75,9 +81,9 @@ class LineServerSession:
         self._units: Final = frozenset(units)
         self._mode: Final = mode
         self._timing: Final = timing
-        own = (BROADCAST, *sorted(units))
-        self._framer: Final[Framer] = framer(mode, Hears.ALL, self.counters, own=own)
-        self._framer.expect(bytes((unit,)) for unit in own[1:])
+        local_units = (BROADCAST, *sorted(units))
+        self._framer: Final[Framer] = framer(mode, Hears.ALL, self.counters, own=local_units)
+        self._framer.expect(bytes((unit,)) for unit in local_units[1:])
         self._echo: Final = Echo(self.counters, is_expected=has_echo)
         self._slots: deque[_Slot] = deque()  # at most QUEUED_MAX
         self._clear_ns = 0
@@ -86,28 +92,31 @@ class LineServerSession:
 
     @property
     def is_answering(self) -> bool:
-        """Whether a request waits for its answer."""
+        """Whether a request is waiting for its response."""
         return bool(self._slots)
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Indication]:  # noqa: ARG002
-        """Take what is for us. Never raises: what is no frame is counted and passed over."""
+        """Parse received data and handle requests for served units. Invalid data is counted and skipped."""
         self._heard_ns = now_ns
         self._clear_ns = max(self._clear_ns, now_ns + self._timing.silence_ns)
         self._is_ripe = False
         data = self._echo.strip(data)
         return self._take(data, is_silent=False) if data else []
 
-    def conclude(self, token: object, refusal: ExceptionCode | None) -> bool:
-        """The outcome of a write handed on. Whether this line still waits for its answer."""
+    def conclude(self, token: object, exception_code: ExceptionCode | None) -> bool:
+        """Supply the result of a deferred write.
+
+        Return whether its response was still pending on this line.
+        """
         for slot in self._slots:
             if slot.conclude is not None and slot.token == token:
-                slot.answer = slot.conclude(refusal)
+                slot.answer = slot.conclude(exception_code)
                 slot.conclude = None
                 return True
         return False
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """Answers, in the order of their requests, once the line was silent long enough."""
+        """Return the ready responses in request order once the line has been idle long enough."""
         if now_ns < self._clear_ns:
             return []
         out: list[bytes] = []
@@ -115,18 +124,20 @@ class LineServerSession:
         while self._slots and self._slots[0].answer:
             slot = self._slots.popleft()
             frame = self._mode.encode(slot.unit, slot.answer)
-            asked_size = request_size(slot.answer)
-            self._echo.sent(frame, is_unlike_answer=asked_size > 0 and asked_size != len(slot.answer))
+            size_as_request = request_size(slot.answer)
+            self._echo.sent(
+                frame, is_unlike_answer=size_as_request > 0 and size_as_request != len(slot.answer)
+            )
             self._clear_ns = now_ns + len(frame) * timing.character_ns + timing.silence_ns
             out.append(frame)
         return out
 
     def sent(self, now_ns: int) -> list[Indication]:  # noqa: ARG002
-        """Nothing depends on it."""
+        """Return no events: this session ignores send completion."""
         return []
 
     def lost(self, now_ns: int) -> list[Indication]:  # noqa: ARG002
-        """The line is gone: what was begun and what was not sent is forgotten."""
+        """Discard partial frames and unsent responses after the line is lost."""
         self._framer.clear()
         self._echo.clear()
         self._slots.clear()
@@ -134,14 +145,14 @@ class LineServerSession:
         return []
 
     def deadline_ns(self) -> int | None:
-        """When an answer may go out, or what was begun is given up."""
+        """Return when a response can be sent or a partial frame expires, or None."""
         deadline_ns = self._heard_ns + self._timing.patience_ns if self._framer.buffered else None
         if self._slots and self._slots[0].answer and not self._is_ripe:
             return self._clear_ns if deadline_ns is None else min(self._clear_ns, deadline_ns)
         return deadline_ns
 
     def on_deadline(self, now_ns: int) -> list[Indication]:
-        """Give up what was begun; call `to_send` after it."""
+        """Flush an expired partial frame. Call `to_send` afterwards."""
         self._is_ripe = now_ns >= self._clear_ns
         if not self._framer.buffered or now_ns < self._heard_ns + self._timing.patience_ns:
             return []
@@ -149,11 +160,13 @@ class LineServerSession:
 
     @property
     def has_echo(self) -> bool:
-        """Whether what it sends is expected back."""
+        """Whether sent frames are expected to be echoed."""
         return self._echo.is_expected
 
     def set_delimiter(self, character: int) -> None:
-        """What ends ASCII frames from now on, instead of LF: Application Protocol Specification §6.8.1, 3."""
+        """Replace LF as the ASCII frame delimiter: Application Protocol Specification
+        §6.8.1, sub-function 3.
+        """
         if isinstance(self._framer, ascii_.Framer):
             self._framer.delimiter = bytes((character,))
 
@@ -168,7 +181,8 @@ class LineServerSession:
             self._station.damaged()
         indications: list[Indication] = []
         for unit, pdu in frames:
-            if self._timing.character_ns and self._slots:  # on a wire: somebody speaks before we answered
+            # on a serial bus: a new frame arrived before the response was sent
+            if self._timing.character_ns and self._slots:
                 self.counters.late += len(self._slots)
                 self._slots.clear()
             if unit in self._units:
@@ -185,10 +199,11 @@ class LineServerSession:
         counters = self.counters
         counters.requests += 1
         is_open = sum(slot.conclude is not None for slot in self._slots)
-        if len(self._slots) >= QUEUED_MAX:  # an order without identifiers can only be kept by silence
+        # without transaction identifiers, only dropping the request preserves the order
+        if len(self._slots) >= QUEUED_MAX:
             counters.late += 1
             return Indication(unit, pdu[0], ExceptionCode.SERVER_DEVICE_FAILURE)
-        if is_open >= OPEN_MAX:  # not busy, which invites to write the same once more, later
+        if is_open >= OPEN_MAX:  # not "busy", which would invite the client to repeat the write later
             reply: Reply | None = bytes((pdu[0] | EXCEPTION_FLAG, ExceptionCode.SERVER_DEVICE_FAILURE))
         else:
             reply = self._station.answer(unit, pdu)

@@ -1,7 +1,7 @@
-"""MBAP framing: one TCP stream into frames, and frames into bytes.
+"""MBAP framing: splitting a TCP stream into frames, and encoding frames.
 
 MODBUS Messaging on TCP/IP Implementation Guide V1.0b §3.1.3: transaction identifier, protocol identifier (0),
-length of what follows, unit identifier; then the PDU.
+length of the remainder, unit identifier, then the PDU.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ HEADER_SIZE: Final = HEADER.size  # 7
 ADU_SIZE_MAX: Final = HEADER_SIZE + PDU_SIZE_MAX  # 260 bytes, Application Protocol Specification §4.1
 LENGTH_MIN: Final = 2  # unit identifier and function code
 LENGTH_MAX: Final = 1 + PDU_SIZE_MAX  # 254
-_BEFORE_LENGTH_COUNTS: Final = 6  # bytes in front of what the length field counts
+_BEFORE_LENGTH_COUNTS: Final = 6  # header bytes that the length field does not count
 _PREFIX: Final = struct.Struct(">HHH")
 
 Frame = tuple[int, int, bytes]
@@ -25,12 +25,12 @@ Frame = tuple[int, int, bytes]
 
 
 def encode(transaction: int, unit: int, pdu: bytes) -> bytes:
-    """A frame as bytes."""
+    """Encode a PDU as an MBAP frame."""
     return HEADER.pack(transaction, 0, len(pdu) + 1, unit) + pdu
 
 
 def decode(datagram: bytes) -> Frame | None:
-    """The frame that is a whole datagram; None where it is none, or not one alone."""
+    """Decode a datagram. Return None unless it contains exactly one valid frame."""
     if len(datagram) <= HEADER_SIZE:
         return None
     transaction, protocol, length, unit = HEADER.unpack_from(datagram)
@@ -40,25 +40,25 @@ def decode(datagram: bytes) -> Frame | None:
 
 
 class Framer:
-    """Cuts one direction of one connection into frames. Holds back less than one frame: 259 bytes."""
+    """Splits one direction of a TCP connection into frames. It buffers at most 259 bytes."""
 
     __slots__ = ("_consumed", "_error", "_rest")
 
     def __init__(self) -> None:
         self._rest = b""
-        self._consumed = 0  # bytes of the stream in front of `_rest`
+        self._consumed = 0  # stream offset of `_rest`
         self._error = ""
 
     @property
     def buffered(self) -> int:
-        """Bytes held back, waiting for the rest of their frame."""
+        """The number of buffered bytes of an incomplete frame."""
         return len(self._rest)
 
     def feed(self, data: bytes, frames: list[Frame]) -> None:
-        """Append the frames that are complete now to `frames`.
+        """Parse `data` and append the completed frames to `frames`.
 
-        Raises `RemoteProtocolError` when the stream is not MBAP; what was complete in front of the damage is
-        in `frames` all the same. There is no way back into step after that: drop the connection.
+        Raises `RemoteProtocolError` if the stream is not MBAP; frames before the error are still appended.
+        The stream cannot be resynchronised, so the caller must close the connection.
         """
         if self._error:
             raise RemoteProtocolError(self._error)
@@ -85,10 +85,10 @@ class Framer:
 
     def _fail(self, position: int, protocol: int, length: int) -> None:
         if protocol:
-            offset, fault = 2, f"found protocol identifier 0x{protocol:04x}, expected 0x0000"
+            offset, detail = 2, f"found protocol identifier 0x{protocol:04x}, expected 0x0000"
         else:
-            offset, fault = 4, f"found length {length}, expected {LENGTH_MIN}..{LENGTH_MAX}"
+            offset, detail = 4, f"found length {length}, expected {LENGTH_MIN}..{LENGTH_MAX}"
         offset += self._consumed + position
         self._rest = b""
-        self._error = f"Modbus TCP stream, byte {offset}: {fault}; the peer does not speak Modbus TCP here"
+        self._error = f"Modbus TCP stream, byte {offset}: {detail}; the peer does not speak Modbus TCP here"
         raise RemoteProtocolError(self._error)

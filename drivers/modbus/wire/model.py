@@ -1,8 +1,8 @@
-"""What a server serves: the data behind the function codes, as its owner provides it.
+"""The interfaces through which an application provides data to a Modbus server.
 
-Bits are packed from the least significant one, registers are two bytes each. All is called with spans inside
-0..65535 and within the standard's limits, for units that `has_unit` knows. Every method answers at once, with
-what was asked for or the exception that refuses it; none blocks.
+Bits are packed least significant first, and registers are two bytes each. Methods are only called with ranges
+within 0..65535 and the standard's limits, for units accepted by `has_unit`. They must not block, and return
+either the result or an exception code.
 """
 
 from __future__ import annotations
@@ -14,32 +14,32 @@ from drivers.modbus.wire.pdu_files import FileRecord
 
 
 class Later(NamedTuple):
-    """A write that was handed on: its outcome comes with `ServerSession.conclude`, and the answer then."""
+    """A deferred write. The response is sent once its result is passed to `ServerSession.conclude`."""
 
     token: object
 
 
 class DataModel(Protocol):
-    """The four tables, clause 4.3."""
+    """Access to the four Modbus data tables, clause 4.3."""
 
     def has_unit(self, unit: int) -> bool:
-        """Whether that unit is served here."""
+        """Return whether the server serves `unit`."""
         ...
 
     def read_bits(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        """Coils or discrete inputs: (count + 7) // 8 bytes, zeros behind the last."""
+        """Read coils or discrete inputs as (count + 7) // 8 bytes, padded with zero bits."""
         ...
 
     def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        """Holding or input registers: count * 2 bytes. Changes nothing."""
+        """Read holding or input registers as count * 2 bytes, without side effects."""
         ...
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | Later | None:
-        """Set coils; all of them or none."""
+        """Write coils atomically."""
         ...
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | Later | None:
-        """Set holding registers; all of them or none."""
+        """Write holding registers atomically."""
         ...
 
 
@@ -47,11 +47,11 @@ class Files(Protocol):
     """File records, clauses 6.14 and 6.15."""
 
     def read_file(self, unit: int, file: int, record: int, count: int) -> bytes | ExceptionCode:
-        """`count` registers of a file from `record` on, inside 0..9999: count * 2 bytes."""
+        """Read `count` registers of a file from `record`, within 0..9999, as count * 2 bytes."""
         ...
 
     def write_files(self, unit: int, records: tuple[FileRecord, ...]) -> ExceptionCode | None:
-        """Write records; all of them or none."""
+        """Write file records atomically."""
         ...
 
 
@@ -59,5 +59,5 @@ class Queues(Protocol):
     """FIFO queues, clause 6.18."""
 
     def read_queue(self, unit: int, address: int) -> bytes | ExceptionCode:
-        """The registers of the queue at `address`, the oldest first; they stay in it."""
+        """Return the registers in the queue at `address`, oldest first, without removing them."""
         ...

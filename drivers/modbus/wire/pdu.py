@@ -33,7 +33,7 @@ READ_WRITE: Final = struct.Struct(">BHHHHB")
 
 
 class FunctionCode(enum.IntEnum):
-    """The public function codes spoken here, clause 5.1."""
+    """The supported public function codes, clause 5.1."""
 
     READ_COILS = 1
     READ_DISCRETE_INPUTS = 2
@@ -66,22 +66,22 @@ class Table(enum.IntEnum):
 
     @property
     def has_bits(self) -> bool:
-        """Whether an item is one bit; otherwise it is a register of 16."""
+        """Whether the table holds single bits rather than 16-bit registers."""
         return self <= Table.DISCRETE_INPUTS
 
     @property
     def is_writable(self) -> bool:
-        """Whether the standard knows a function that writes it."""
+        """Whether the standard defines a function that writes to this table."""
         return self in {Table.COILS, Table.HOLDING_REGISTERS}
 
     @property
     def read_max(self) -> int:
-        """How many items one request may read."""
+        """The maximum number of items that one request may read."""
         return READ_BITS_MAX if self.has_bits else READ_REGISTERS_MAX
 
 
 class ExceptionCode(enum.IntEnum):
-    """Why a device refuses a request, clause 7."""
+    """The reason code in an exception response, clause 7."""
 
     ILLEGAL_FUNCTION = 0x01
     ILLEGAL_DATA_ADDRESS = 0x02
@@ -110,7 +110,7 @@ _MEANINGS: Final = {
 
 
 def meaning(code: int) -> str:
-    """Say an exception code in words, with its number; also a code the standard does not know."""
+    """Describe an exception code, including its number. Non-standard codes are accepted too."""
     try:
         return f"exception {code} ({_MEANINGS[ExceptionCode(code)]})"
     except ValueError:
@@ -121,26 +121,26 @@ def meaning(code: int) -> str:
 
 
 def read(table: Table, *, start: int, count: int) -> bytes:
-    """Request to read `count` items of a table from `start`: clauses 6.1 to 6.4."""
+    """Build a request to read `count` items of a table from `start`: clauses 6.1 to 6.4."""
     check_span(start, count, table.read_max)
     return ADDRESS_AND_WORD.pack(table, start, count)
 
 
 def write_single_coil(address: int, *, on: bool) -> bytes:
-    """Request to switch one coil: clause 6.5."""
+    """Build a request to write one coil: clause 6.5."""
     check_span(address, 1, 1)
     return ADDRESS_AND_WORD.pack(FunctionCode.WRITE_SINGLE_COIL, address, COIL_ON if on else COIL_OFF)
 
 
 def write_single_register(address: int, value: int) -> bytes:
-    """Request to write one register, 0..65535: clause 6.6."""
+    """Build a request to write one register, 0..65535: clause 6.6."""
     check_span(address, 1, 1)
     check_word("register value", value)
     return ADDRESS_AND_WORD.pack(FunctionCode.WRITE_SINGLE_REGISTER, address, value)
 
 
 def write_multiple_coils(start: int, bits: Iterable[bool]) -> bytes:
-    """Request to write 1..1968 coils: clause 6.11."""
+    """Build a request to write 1..1968 coils: clause 6.11."""
     states = tuple(bits)
     check_span(start, len(states), WRITE_BITS_MAX)
     data = pack_bits(states)
@@ -149,7 +149,7 @@ def write_multiple_coils(start: int, bits: Iterable[bool]) -> bytes:
 
 
 def write_multiple_registers(start: int, data: bytes) -> bytes:
-    """Request to write 1..123 registers, given as their bytes in wire order: clause 6.12."""
+    """Build a request to write 1..123 registers, given as bytes in wire order: clause 6.12."""
     count, odd = divmod(len(data), 2)
     if odd:
         raise LocalProtocolError(f"registers to write: found {len(data)} bytes, expected two for each")
@@ -158,7 +158,9 @@ def write_multiple_registers(start: int, data: bytes) -> bytes:
 
 
 def mask_write_register(address: int, *, and_mask: int, or_mask: int) -> bytes:
-    """Request to make a register (content AND and_mask) OR (or_mask AND NOT and_mask): clause 6.16."""
+    """Build a request to set a register to (content AND and_mask) OR (or_mask AND NOT
+    and_mask): clause 6.16.
+    """
     check_span(address, 1, 1)
     check_word("and_mask", and_mask)
     check_word("or_mask", or_mask)
@@ -168,7 +170,7 @@ def mask_write_register(address: int, *, and_mask: int, or_mask: int) -> bytes:
 def read_write_multiple_registers(
     *, read_start: int, read_count: int, write_start: int, data: bytes
 ) -> bytes:
-    """Request to write 1..121 holding registers, given as bytes, and then read 1..125: clause 6.17."""
+    """Build a request to write 1..121 holding registers, given as bytes, then read 1..125: clause 6.17."""
     count, odd = divmod(len(data), 2)
     if odd:
         raise LocalProtocolError(f"registers to write: found {len(data)} bytes, expected two for each")
@@ -179,9 +181,9 @@ def read_write_multiple_registers(
 
 
 def raw(function: int, data: bytes = b"") -> bytes:
-    """Request of any function, 1..127, with 0..252 bytes behind it: user defined ones (clause 5), for one.
+    """Build a request for any function 1..127, such as a user-defined one (clause 5), with 0..252 data bytes.
 
-    An answer to a function known here is checked, any other is taken as it comes.
+    Responses to known functions are validated; others are accepted as they are.
     """
     if not 1 <= function < EXCEPTION_FLAG:
         raise LocalProtocolError(f"function: found {function}, expected 1..127")
@@ -198,21 +200,21 @@ def check_span(start: int, count: int, count_max: int) -> None:
         raise LocalProtocolError(f"address: found {start} with count {count}, expected all within 0..65535")
 
 
-def check_word(what: str, value: int) -> None:
+def check_word(name: str, value: int) -> None:
     """Raise `LocalProtocolError` unless the value fits a register."""
     if not 0 <= value <= 0xFFFF:
-        raise LocalProtocolError(f"{what}: found {value}, expected 0..65535")
+        raise LocalProtocolError(f"{name}: found {value}, expected 0..65535")
 
 
 # --- responses, expected by a client -----------------------------------------------------------------------
 
 
 def response_head(request: bytes) -> tuple[bytes, int]:
-    """What a good answer to a request begins with, and its size: (first bytes of the PDU, PDU bytes).
+    """Return the expected first bytes and the size of a successful response PDU to `request`.
 
-    For a read the head is function and byte count, and the data follow; for most writes it is the whole
-    answer, an echo of what was written (clauses 6.5, 6.6, 6.15, 6.16) or of where (clauses 6.11, 6.12). The
-    size is 0 where the device chooses it: `pdu_answer.fault_of` checks such an answer.
+    For a read, the head is the function code and byte count, and the data follows. For most writes it is the
+    whole response, which echoes the request (clauses 6.5, 6.6, 6.15, 6.16) or its address range (clauses
+    6.11, 6.12). The size is 0 for variable-length responses, which `pdu_answer.fault_of` validates.
     """
     function = request[0] if request else 0
     size = len(request)
@@ -227,9 +229,9 @@ def response_head(request: bytes) -> tuple[bytes, int]:
         if request[5] == size - 6:
             return request[:5], 5
     elif function in _OTHERS and size <= PDU_SIZE_MAX:
-        head, answer_size = _OTHERS[function](request)
+        head, response_size = _OTHERS[function](request)
         if head:
-            return head, answer_size
+            return head, response_size
     elif 0 < function < EXCEPTION_FLAG and function not in _KNOWN and size <= PDU_SIZE_MAX:
         return request[:1], 0
     raise LocalProtocolError(f"request {request.hex()}: expected a PDU built by this module")
@@ -238,13 +240,13 @@ def response_head(request: bytes) -> tuple[bytes, int]:
 _KNOWN: Final = frozenset(FunctionCode)
 _MULTIPLE: Final = frozenset({FunctionCode.WRITE_MULTIPLE_COILS, FunctionCode.WRITE_MULTIPLE_REGISTERS})
 _NONE: Final = (b"", 0)
-# Diagnostics whose answer is the request again, clause 6.8.1; after 4 none comes at all.
+# Diagnostics whose response echoes the request, clause 6.8.1. Sub-function 4 gets no response.
 ECHOED_DIAGNOSTICS: Final = frozenset({0, 1, 3, 4, 10, 20})
 
 
-def _alone(answer_size: int) -> Callable[[bytes], tuple[bytes, int]]:
-    """Functions without any request data: clauses 6.7, 6.9, 6.10, 6.13."""
-    return lambda request: (request, answer_size) if len(request) == 1 else _NONE
+def _alone(response_size: int) -> Callable[[bytes], tuple[bytes, int]]:
+    """Return a response head builder for a function without request data: clauses 6.7, 6.9, 6.10, 6.13."""
+    return lambda request: (request, response_size) if len(request) == 1 else _NONE
 
 
 def _diagnostics_head(request: bytes) -> tuple[bytes, int]:
@@ -295,7 +297,7 @@ _OTHERS: Final[dict[int, Callable[[bytes], tuple[bytes, int]]]] = {
 
 
 def exception_response(function: int, code: int) -> bytes:
-    """The answer that refuses a request: clause 7."""
+    """Build an exception response: clause 7."""
     return bytes((function | EXCEPTION_FLAG, code))
 
 
@@ -303,7 +305,7 @@ def exception_response(function: int, code: int) -> bytes:
 
 
 def pack_bits(bits: Iterable[bool]) -> bytes:
-    """Bits as bytes, the first one least significant, the last byte filled with zeros: clause 6.1."""
+    """Pack bits into bytes, least significant first, padding the last byte with zeros: clause 6.1."""
     number = count = 0
     for count, bit in enumerate(bits, 1):
         number |= bool(bit) << (count - 1)
@@ -311,6 +313,6 @@ def pack_bits(bits: Iterable[bool]) -> bytes:
 
 
 def unpack_bits(data: bytes, count: int) -> tuple[bool, ...]:
-    """The first `count` bits of packed bytes."""
+    """Unpack the first `count` bits of `data`."""
     number = int.from_bytes(data, "little")
     return tuple(number >> position & 1 == 1 for position in range(count))

@@ -1,4 +1,4 @@
-"""Whether an answer is one: for functions whose answers have a length that the device chooses."""
+"""Validation of variable-length responses."""
 
 from __future__ import annotations
 
@@ -12,18 +12,19 @@ from drivers.modbus.wire.pdu_line import event_log
 from gateway.core.errors import RemoteProtocolError
 
 
-def fault_of(request: bytes, head_size: int, answer: bytes) -> str:
-    """What is wrong with an answer that begins as it should; empty when nothing is.
+def fault_of(request: bytes, head_size: int, response: bytes) -> str:
+    """Return an error message for a response with a correct head but an invalid body, or "" if it is valid.
 
-    `head_size`: of the head from `pdu.response_head(request)`. Answers to custom functions are never wrong.
+    `head_size` is the length of the head from `pdu.response_head(request)`. Responses to custom functions are
+    always accepted.
     """
     check = _CHECKS.get(request[0])
     if check is None:
         return ""
     try:
-        check(request, answer[head_size:])
-    except RemoteProtocolError as fault:
-        return str(fault)
+        check(request, response[head_size:])
+    except RemoteProtocolError as error:
+        return str(error)
     return ""
 
 

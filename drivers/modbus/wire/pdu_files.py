@@ -1,4 +1,4 @@
-"""File records (20, 21) and FIFO queues (24), both ways.
+"""Building and parsing PDUs for file records (functions 20, 21) and FIFO queues (24).
 
 MODBUS Application Protocol Specification V1.1b3, clauses 6.14, 6.15 and 6.18.
 """
@@ -12,7 +12,8 @@ from typing import Final, NamedTuple
 from drivers.modbus.wire.pdu import PDU_SIZE_MAX, ExceptionCode, FunctionCode
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
-FILE_MAX: Final = 0xFFFF  # files count from 1; above 10 old devices may not follow (clause 6.14)
+# files are numbered from 1; legacy devices may not support more than 10 (clause 6.14)
+FILE_MAX: Final = 0xFFFF
 RECORD_COUNT: Final = 10_000  # records 0..9999 in each file
 REFERENCE_TYPE: Final = 6
 READ_BYTES_MAX: Final = 0xF5  # byte count of a read request: 35 sub-requests
@@ -24,7 +25,7 @@ _DATA_SIZE_MAX: Final = PDU_SIZE_MAX - 2
 
 
 class FileSpan(NamedTuple):
-    """Some registers of a file: `record` is where they begin, 0..9999, `registers` how many they are."""
+    """A range in a file: `record` is its start, 0..9999, and `registers` its length."""
 
     file: int
     record: int
@@ -32,7 +33,7 @@ class FileSpan(NamedTuple):
 
 
 class FileRecord(NamedTuple):
-    """Registers for a file from `record` on, two bytes each."""
+    """Register data to write to a file starting at `record`, two bytes per register."""
 
     file: int
     record: int
@@ -40,14 +41,14 @@ class FileRecord(NamedTuple):
 
 
 def read_file_record(spans: Sequence[FileSpan]) -> bytes:
-    """Request to read 1..35 spans, as many as their answer has room for: clause 6.14."""
+    """Build a request to read 1..35 spans, which must fit in one response: clause 6.14."""
     for span in spans:
         _check_file(span.file, span.record, span.registers)
-    answer_size = sum(2 + 2 * span.registers for span in spans)
+    response_size = sum(2 + 2 * span.registers for span in spans)
     size = len(spans) * _SUB_REQUEST.size
-    if not spans or size > READ_BYTES_MAX or answer_size > _DATA_SIZE_MAX:
+    if not spans or size > READ_BYTES_MAX or response_size > _DATA_SIZE_MAX:
         raise LocalProtocolError(
-            f"file spans: found {len(spans)} with an answer of {answer_size} bytes, "
+            f"file spans: found {len(spans)} with an answer of {response_size} bytes, "
             f"expected 1..35 with {_DATA_SIZE_MAX} bytes at most: 2 for each and 2 for each register"
         )
     parts = [_SUB_REQUEST.pack(REFERENCE_TYPE, *span) for span in spans]
@@ -55,7 +56,7 @@ def read_file_record(spans: Sequence[FileSpan]) -> bytes:
 
 
 def write_file_record(records: Sequence[FileRecord]) -> bytes:
-    """Request to write records, as many as the PDU has room for: clause 6.15."""
+    """Build a request to write records, which must fit in one PDU: clause 6.15."""
     parts: list[bytes] = []
     for file, record, data in records:
         if len(data) % 2:
@@ -71,7 +72,7 @@ def write_file_record(records: Sequence[FileRecord]) -> bytes:
 
 
 def read_fifo_queue(address: int) -> bytes:
-    """Request for the content of the queue at `address`, which stays as it is: clause 6.18."""
+    """Build a request to read the queue at `address` without clearing it: clause 6.18."""
     if not 0 <= address <= 0xFFFF:
         raise LocalProtocolError(f"FIFO pointer address: found {address}, expected 0..65535")
     return bytes((FunctionCode.READ_FIFO_QUEUE,)) + _WORD.pack(address)
@@ -90,11 +91,11 @@ def _check_file(file: int, record: int, count: int) -> None:
 
 
 def file_records(request: bytes, data: bytes) -> tuple[bytes, ...]:
-    """The registers of each span asked for; `data` is what follows function and length of the answer.
+    """Return the registers of each requested span. `data` follows the response's function code and length.
 
-    Raises `RemoteProtocolError` when a part has not the length that was asked for, or another reference type.
+    Raises `RemoteProtocolError` if a part has the wrong length or reference type.
     """
-    found: list[bytes] = []
+    records: list[bytes] = []
     at = 0
     for number, (_, _, count) in enumerate(_spans(request), 1):
         size = 2 * count
@@ -104,17 +105,17 @@ def file_records(request: bytes, data: bytes) -> tuple[bytes, ...]:
                 f"file record, part {number}: found length and type {head.hex(' ') or 'nothing'}, "
                 f"expected {size + 1:02x} 06"
             )
-        found.append(data[at + 2 : at + 2 + size])
+        records.append(data[at + 2 : at + 2 + size])
         at += 2 + size
     if at != len(data):
         raise RemoteProtocolError(f"file record: found {len(data)} bytes, expected {at}")
-    return tuple(found)
+    return tuple(records)
 
 
 def fifo_queue(data: bytes) -> bytes:
-    """The registers of a queue, two bytes each, the oldest first; `data` is what follows the function code.
+    """Return a queue's registers, two bytes each, oldest first. `data` follows the function code.
 
-    Raises `RemoteProtocolError` when byte count, FIFO count and length do not agree, or it is above 31.
+    Raises `RemoteProtocolError` if byte count, FIFO count and length disagree, or the count exceeds 31.
     """
     if len(data) >= 4:
         size, count = _WORD.unpack_from(data)[0], _WORD.unpack_from(data, 2)[0]
@@ -130,7 +131,7 @@ def fifo_queue(data: bytes) -> bytes:
 
 
 def parse_read(pdu: bytes) -> tuple[FileSpan, ...] | ExceptionCode:
-    """Understand function 20, or say with which exception it is to be refused: clause 6.14, figure 24."""
+    """Parse a function 20 request, or return the exception code that rejects it: clause 6.14, figure 24."""
     size = len(pdu) - 2
     if not 7 <= size <= READ_BYTES_MAX or pdu[1] != size or size % _SUB_REQUEST.size:
         return ExceptionCode.ILLEGAL_DATA_VALUE
@@ -143,7 +144,7 @@ def parse_read(pdu: bytes) -> tuple[FileSpan, ...] | ExceptionCode:
 
 
 def parse_write(pdu: bytes) -> tuple[FileRecord, ...] | ExceptionCode:
-    """Understand function 21, or say with which exception it is to be refused: clause 6.15.
+    """Parse a function 21 request, or return the exception code that rejects it: clause 6.15.
 
     The byte count may be 9..251 as in the clause's table; its figure 25 shows the limits of function 20.
     """

@@ -1,4 +1,4 @@
-"""Who a device is: report server id (17) and read device identification (43/14), both ways.
+"""Building and parsing PDUs for Report Server ID (17) and Read Device Identification (43/14).
 
 MODBUS Application Protocol Specification V1.1b3, clauses 6.13 and 6.21.
 """
@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from drivers.modbus.wire.pdu import DEVICE_IDENTIFICATION, PDU_SIZE_MAX, ExceptionCode, FunctionCode
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
-OBJECT_SIZE_MAX: Final = 244  # PDU of 253 less the 7 bytes of its head and the 2 of the object's
+OBJECT_SIZE_MAX: Final = 244  # 253-byte PDU minus its 7-byte header and the 2-byte object header
 SERVER_ID_SIZE_MAX: Final = PDU_SIZE_MAX - 2
 OBJECT_NAMES: Final = {
     0x00: "VendorName",
@@ -24,14 +24,14 @@ OBJECT_NAMES: Final = {
     0x06: "UserApplicationName",
 }
 _MORE: Final = 0xFF
-_INDIVIDUAL_FLAG: Final = 0x80  # of the conformity level
+_INDIVIDUAL_FLAG: Final = 0x80  # bit in the conformity level that indicates individual access
 _CONFORMITIES: Final = frozenset({0x01, 0x02, 0x03, 0x81, 0x82, 0x83})
 _HEAD_SIZE: Final = 7
 _ANSWER_HEAD_SIZE: Final = 4  # conformity level, more follows, next object id, number of objects
 
 
 class ReadDeviceId(enum.IntEnum):
-    """What is asked for: three streams, each with the one before it, and one object alone."""
+    """The Read Device ID code: one of three streams, each including the previous, or a single object."""
 
     BASIC = 1
     REGULAR = 2
@@ -44,7 +44,7 @@ _LAST: Final = {ReadDeviceId.BASIC: 0x02, ReadDeviceId.REGULAR: 0x7F, ReadDevice
 
 
 class Identification(NamedTuple):
-    """One answer to 43/14. `next_object`: where to go on asking; None when this is all."""
+    """One response to function 43/14. `next_object` is the next object to request, or None if complete."""
 
     conformity: int
     next_object: int | None
@@ -52,30 +52,32 @@ class Identification(NamedTuple):
 
 
 class ServerId(NamedTuple):
-    """Answer to function 17, whose parts each device lays out as it likes. `data`: all, 1..251 bytes."""
+    """A response to function 17. `data` is the entire device-specific content, 1..251 bytes."""
 
     data: bytes
 
     def is_running(self, *, id_size: int = 1) -> bool | None:
-        """The run indicator behind an id of so many bytes; None where there is no 0x00 or 0xFF."""
+        """Return the run indicator that follows an ID of `id_size` bytes, or None if it
+        is not 0x00 or 0xFF.
+        """
         status = self.data[id_size : id_size + 1]
         return {b"\x00": False, b"\xff": True}.get(status)
 
 
 def report_server_id() -> bytes:
-    """Request for the device's description of itself: clause 6.13."""
+    """Build a Report Server ID request: clause 6.13."""
     return bytes((FunctionCode.REPORT_SERVER_ID,))
 
 
 def read_device_identification(code: ReadDeviceId, object_id: int = 0) -> bytes:
-    """Request for identification objects from `object_id` on, or for that one: clause 6.21."""
+    """Build a request for the identification objects from `object_id`, or for only that one: clause 6.21."""
     if not 0 <= object_id <= 0xFF:
         raise LocalProtocolError(f"object id: found {object_id}, expected 0..255")
     return bytes((FunctionCode.ENCAPSULATED_INTERFACE_TRANSPORT, DEVICE_IDENTIFICATION, code, object_id))
 
 
 def server_id(data: bytes) -> ServerId:
-    """Understand an answer to function 17, without its function code. Raises `RemoteProtocolError`."""
+    """Parse a function 17 response without its function code. Raises `RemoteProtocolError` if malformed."""
     if len(data) < 2 or data[0] != len(data) - 1:
         count = data[0] if data else "no"
         raise RemoteProtocolError(
@@ -85,10 +87,10 @@ def server_id(data: bytes) -> ServerId:
 
 
 def device_identification(data: bytes) -> Identification:
-    """Understand an answer to 43/14; `data` is what follows function, MEI type and code.
+    """Parse a function 43/14 response. `data` follows the function code, MEI type and Read Device ID code.
 
-    Raises `RemoteProtocolError` when its parts do not fit together. The number of objects may be more than
-    what is there: the standard's own example of an answer in two parts counts those of both.
+    Raises `RemoteProtocolError` if it is inconsistent. The object count may exceed the objects present,
+    because the standard's own two-part example counts the objects of both parts.
     """
     if len(data) < _ANSWER_HEAD_SIZE:
         raise RemoteProtocolError(f"device identification: found {len(data)} bytes, expected 4 or more")
@@ -113,9 +115,9 @@ def device_identification(data: bytes) -> Identification:
 
 
 class IdentityReader:
-    """Asks for one stream, request after request, until all its objects are there.
+    """Reads all objects of one identification stream, using as many requests as necessary.
 
-    Ends also with a device that goes on for ever: object ids must grow from answer to answer.
+    Object IDs must increase from response to response, so a faulty device cannot cause an endless loop.
     """
 
     def __init__(self, code: ReadDeviceId = ReadDeviceId.BASIC) -> None:
@@ -125,29 +127,32 @@ class IdentityReader:
         self._next: int | None = 0
 
     def request(self) -> bytes | None:
-        """The next request; None when all is there."""
+        """Return the next request, or None if all objects have been read."""
         return None if self._next is None else read_device_identification(self._code, self._next)
 
     def take(self, data: bytes) -> None:
-        """Take the answer to it (`Answer.data`). `RemoteProtocolError`: it goes round in circles."""
-        found = device_identification(data)
-        if found.next_object is not None and (not found.objects or found.next_object <= (self._next or 0)):
+        """Process a response (`Answer.data`).
+
+        Raises `RemoteProtocolError` if the object IDs do not advance.
+        """
+        parsed = device_identification(data)
+        if parsed.next_object is not None and (not parsed.objects or parsed.next_object <= (self._next or 0)):
             raise RemoteProtocolError(
                 f"device identification: after object {self._next} the device goes on with "
-                f"{found.next_object}, expected a higher one"
+                f"{parsed.next_object}, expected a higher one"
             )
-        self.conformity = found.conformity
-        self.objects.update(found.objects)
-        self._next = found.next_object
+        self.conformity = parsed.conformity
+        self.objects.update(parsed.objects)
+        self._next = parsed.next_object
 
 
 # --- server ------------------------------------------------------------------------------------------------
 
 
 class Identity:
-    """What a server says of itself: objects by id, 0 to 2 at least, 244 bytes each at most.
+    """A server's identification objects by ID. Objects 0 to 2 are mandatory; each has at most 244 bytes.
 
-    `server_id`: what function 17 answers, run indicator included; empty where it is not supported.
+    `server_id` is the function 17 response, including the run indicator; empty if unsupported.
     """
 
     def __init__(self, objects: Mapping[int, bytes], *, server_id: bytes = b"") -> None:
@@ -168,7 +173,7 @@ class Identity:
         self._level: Final = ReadDeviceId(1 if highest <= 2 else 2 if highest < 0x80 else 3)
 
     def answer(self, pdu: bytes) -> bytes | ExceptionCode:
-        """The answer to a request 43/14, or the exception that refuses it: clause 6.21, figure 30."""
+        """Return the response to a 43/14 request, or an exception code: clause 6.21, figure 30."""
         if len(pdu) != 4 or not ReadDeviceId.BASIC <= pdu[2] <= ReadDeviceId.INDIVIDUAL:
             return ExceptionCode.ILLEGAL_DATA_VALUE
         code, first = ReadDeviceId(pdu[2]), pdu[3]
@@ -177,7 +182,7 @@ class Identity:
             if value is None:
                 return ExceptionCode.ILLEGAL_DATA_ADDRESS
             return self._packed(code, None, [(first, value)])
-        last = _LAST[code]  # asked for more than there is, there is no more
+        last = _LAST[code]  # a request above the conformity level returns the available objects
         stream = [(key, value) for key, value in self.objects.items() if key <= last]
         if first not in {key for key, _ in stream}:
             first = 0  # "the server responds as if object 0 were pointed out"

@@ -41,14 +41,14 @@ class Diagnostic(enum.IntEnum):
 
 
 class EventCounter(NamedTuple):
-    """Answer to function 11."""
+    """A Get Comm Event Counter (function 11) response."""
 
     status: int  # 0, or STATUS_BUSY
     events: int  # requests completed with success
 
 
 class EventLog(NamedTuple):
-    """Answer to function 12. `log`: one byte for each event, the newest first, at most 64."""
+    """A Get Comm Event Log (function 12) response. `log` has one byte per event, newest first, at most 64."""
 
     status: int
     events: int
@@ -57,46 +57,46 @@ class EventLog(NamedTuple):
 
 
 def read_exception_status() -> bytes:
-    """Request for the eight exception status outputs: clause 6.7. The answer's data is one byte."""
+    """Build a request for the eight exception status outputs: clause 6.7. The response data is one byte."""
     return bytes((FunctionCode.READ_EXCEPTION_STATUS,))
 
 
 def return_query_data(data: bytes) -> bytes:
-    """Request to be sent the same again: clause 6.8.1. `data`: 2..250 bytes, an even number."""
+    """Build a loopback request: clause 6.8.1. `data` must be an even number of bytes, 2..250."""
     if not 2 <= len(data) <= PDU_SIZE_MAX - 3 or len(data) % 2:
         raise LocalProtocolError(f"query data: found {len(data)} bytes, expected 2..250, an even number")
     return bytes((FunctionCode.DIAGNOSTICS, 0, 0)) + data
 
 
-def diagnostic(what: Diagnostic, data: int = 0) -> bytes:
-    """Request for a diagnostic, clause 6.8.1. The answer's data is one word for those that return something.
+def diagnostic(sub_function: Diagnostic, data: int = 0) -> bytes:
+    """Build a diagnostics request, clause 6.8.1. Sub-functions that return data return one word.
 
-    `data`: `CLEAR_EVENT_LOG` with a restart, a character * 256 with the ASCII delimiter, else 0.
-    To `FORCE_LISTEN_ONLY_MODE` no answer comes, nor to a restart that ends it: these time out.
+    `data` is `CLEAR_EVENT_LOG` for a restart, the character * 256 for the ASCII delimiter, and otherwise 0.
+    `FORCE_LISTEN_ONLY_MODE`, and a restart that ends that mode, get no response and time out.
     """
     check_word("diagnostic data", data)
-    return ADDRESS_AND_WORD.pack(FunctionCode.DIAGNOSTICS, what, data)
+    return ADDRESS_AND_WORD.pack(FunctionCode.DIAGNOSTICS, sub_function, data)
 
 
 def get_comm_event_counter() -> bytes:
-    """Request for status and event counter: clause 6.9."""
+    """Build a request for the status and event counter: clause 6.9."""
     return bytes((FunctionCode.GET_COMM_EVENT_COUNTER,))
 
 
 def get_comm_event_log() -> bytes:
-    """Request for status, counters and event log: clause 6.10."""
+    """Build a request for the status, counters and event log: clause 6.10."""
     return bytes((FunctionCode.GET_COMM_EVENT_LOG,))
 
 
 def event_counter(data: bytes) -> EventCounter:
-    """Understand an answer to function 11, without its function code. Raises `RemoteProtocolError`."""
+    """Parse a function 11 response without its function code. Raises `RemoteProtocolError` if malformed."""
     if len(data) != _COUNTER.size:
         raise RemoteProtocolError(f"event counter: found {len(data)} bytes, expected {_COUNTER.size}")
     return EventCounter(*_COUNTER.unpack(data))
 
 
 def event_log(data: bytes) -> EventLog:
-    """Understand an answer to function 12, without its function code. Raises `RemoteProtocolError`."""
+    """Parse a function 12 response without its function code. Raises `RemoteProtocolError` if malformed."""
     if len(data) < _LOG.size or not len(data) - 1 == data[0] <= _LOG_HEAD_SIZE + EVENTS_MAX:
         count = data[0] if data else "no"
         raise RemoteProtocolError(
@@ -123,19 +123,19 @@ _SEND_BITS: Final[tuple[tuple[int, str], ...]] = (
 
 
 def event_words(event: int) -> str:
-    """Say one byte of an event log in words: clause 6.10, "What the Event Bytes Contain"."""
+    """Describe one byte of an event log: clause 6.10, "What the Event Bytes Contain"."""
     if event == 0:
         return "communication restarted"
     if event == ENTERED_LISTEN_ONLY:
         return "entered listen only mode"
     if event & RECEIVED:
-        what, bits = "received", _RECEIVE_BITS
+        kind, bits = "received", _RECEIVE_BITS
     elif event & SENT:
-        what, bits = "answered", _SEND_BITS
+        kind, bits = "answered", _SEND_BITS
     else:
         return f"event 0x{event:02x}, not defined by the standard"
-    found = [text for bit, text in bits if event >> bit & 1]
-    return f"{what}: {', '.join(found)}" if found else what
+    flags = [text for bit, text in bits if event >> bit & 1]
+    return f"{kind}: {', '.join(flags)}" if flags else kind
 
 
 RESTARTED: Final = 0x00

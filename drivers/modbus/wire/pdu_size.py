@@ -1,7 +1,7 @@
-"""How long a PDU is, told from its first bytes: for serial lines, where nothing else says it.
+"""Determines a PDU's length from its first bytes, for serial framing, which has no length field.
 
-MODBUS Application Protocol Specification V1.1b3, clause 6. All take what has come so far of one PDU, from the
-function code on, and answer in bytes of the PDU: without address and checksum.
+See MODBUS Application Protocol Specification V1.1b3, clause 6. The functions take the bytes received so far,
+starting at the function code, and return the PDU size without address and checksum.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from typing import Final
 
 from drivers.modbus.wire.pdu import DEVICE_IDENTIFICATION, EXCEPTION_FLAG, READ_WRITE, FunctionCode
 
-UNTOLD: Final = -1  # the PDU does not say how long it is: a custom function, or diagnostics 8/0
-NEEDS_MORE: Final = 0  # it will, once more of it has come
+UNTOLD: Final = -1  # the length cannot be derived from the PDU: a custom function, or diagnostics 8/0
+NEEDS_MORE: Final = 0  # more bytes are needed to determine the length
 
 _F = FunctionCode
 _FIXED_REQUESTS: Final[dict[int, int]] = {
@@ -23,7 +23,7 @@ _FIXED_REQUESTS: Final[dict[int, int]] = {
     _F.MASK_WRITE_REGISTER: 7,
     _F.READ_FIFO_QUEUE: 3,
 }
-# Function → where the count of the bytes behind it stands.
+# Function code → offset of the byte count field.
 _COUNTED_REQUESTS: Final[dict[int, int]] = {
     _F.WRITE_MULTIPLE_COILS: 5,
     _F.WRITE_MULTIPLE_REGISTERS: 5,
@@ -50,13 +50,13 @@ _COUNTED_RESPONSES: Final = frozenset(
         _F.READ_WRITE_MULTIPLE_REGISTERS,
     }
 )
-_RETURN_QUERY_DATA: Final = b"\0\0"  # clause 6.8.1: as much as the client likes
+_RETURN_QUERY_DATA: Final = b"\0\0"  # clause 6.8.1: the client chooses the length
 _DEVICE_ID_REQUEST_SIZE: Final = 4
 _DEVICE_ID_HEAD_SIZE: Final = 7
 
 
 def request_size(data: bytes) -> int:
-    """How long the request is that begins with `data`; `NEEDS_MORE` or `UNTOLD`."""
+    """Return the size of the request that starts with `data`, or `NEEDS_MORE` or `UNTOLD`."""
     if not data:
         return NEEDS_MORE
     function = data[0]
@@ -76,9 +76,9 @@ def request_size(data: bytes) -> int:
 
 
 def response_size(data: bytes) -> int:
-    """How long the response is that begins with `data`; `NEEDS_MORE` or `UNTOLD`.
+    """Return the size of the response that starts with `data`, or `NEEDS_MORE` or `UNTOLD`.
 
-    Of a device identification it is known only once the heads of all its objects have come.
+    The size of a device identification is known only after all its object headers have arrived.
     """
     if not data:
         return NEEDS_MORE

@@ -1,7 +1,7 @@
-"""What a server answers: one PDU in, one PDU out, by a table of functions.
+"""Server request handling: dispatches a request PDU by function code and returns the response PDU.
 
-MODBUS Application Protocol Specification V1.1b3: the order of the checks is that of the state diagrams in
-clause 6: function (1), quantities, sizes and values (3), addresses (2), then the execution (4 and others).
+Checks follow the order of the state diagrams in MODBUS Application Protocol Specification V1.1b3, clause 6:
+function (exception 1), quantities, sizes and values (3), addresses (2), then execution (4 and others).
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from gateway.core.errors import LocalProtocolError
 
 
 class Open(NamedTuple):
-    """The answer waits for a write's outcome; `conclude(refusal)` makes it."""
+    """A response deferred until a write completes. `conclude(exception code or None)` builds it."""
 
     token: object
     conclude: Callable[[ExceptionCode | None], bytes]
@@ -46,7 +46,10 @@ class Open(NamedTuple):
 
 Reply: TypeAlias = bytes | Open
 Custom: TypeAlias = Callable[[int, bytes], bytes | ExceptionCode]
-"""(unit, what follows the function code) → what follows it in the answer, 252 bytes at most."""
+"""A custom function handler: (unit, request data) → response data of at most 252 bytes.
+
+Neither includes the function code.
+"""
 _Handler: TypeAlias = Callable[[int, bytes], Reply]
 
 _TABLES: Final = (None, *Table)  # by function code
@@ -65,31 +68,31 @@ _BROADCAST: Final = frozenset(
 
 
 class Answers(Protocol):
-    """What stands behind a server session: a `Responder`, or something in front of one."""
+    """The request handler of a server session: a `Responder` or a wrapper around one."""
 
     @property
     def model(self) -> DataModel:
-        """Whose data they are."""
+        """The data model that is served."""
         ...
 
     def answer(self, unit: int, pdu: bytes) -> Reply | None:
-        """The answer to a request for a unit that is served; None for none at all."""
+        """Return the response to a request for a served unit, or None to send no response."""
         ...
 
     def may_broadcast(self, pdu: bytes) -> bool:
-        """Whether a request only writes, and so may go to all units at once."""
+        """Return whether a request only writes and can therefore be broadcast."""
         ...
 
     def may_write(self, pdu: bytes) -> bool:
-        """Whether a request may change something."""
+        """Return whether a request may modify data."""
         ...
 
 
 class Responder:
-    """Answers for all units of one data model; one serves any number of connections.
+    """Handles requests for all units of one data model. Any number of connections can share it.
 
-    Functions whose part is not given are refused as illegal. Functions 7 and 17 are the standard's for serial
-    lines only; where they are provided they are answered everywhere.
+    Optional functions without an implementation get "illegal function". The standard defines functions 7 and
+    17 for serial lines only; if provided, they are served on every transport.
     """
 
     def __init__(
@@ -102,7 +105,10 @@ class Responder:
         exception_status: Callable[[int], int | ExceptionCode] | None = None,
         custom: Mapping[int, Custom] | None = None,
     ) -> None:
-        """`exception_status(unit)`: eight outputs as 0..255. `custom`: by function code, 1..127."""
+        """`exception_status(unit)` returns the eight outputs as 0..255.
+
+        `custom` maps codes 1..127 to handlers.
+        """
         self.model: Final = model
         self._handlers: Final[dict[int, _Handler]] = {
             FunctionCode.READ_COILS: self._read_bits,
@@ -133,16 +139,16 @@ class Responder:
             self._handlers[function] = partial(_custom, execute)
 
     def answer(self, unit: int, pdu: bytes) -> Reply | None:
-        """The answer to a request of at least one byte for a unit that is served here. Never None."""
+        """Return the response to a non-empty request for a served unit. The result is never None."""
         handler = self._handlers.get(pdu[0])
         return exception_response(pdu[0], 1) if handler is None else handler(unit, pdu)
 
     def may_write(self, pdu: bytes) -> bool:
-        """Whether a request may change something."""
+        """Return whether a request may modify data."""
         return pdu[0] in _BROADCAST or pdu[0] == FunctionCode.READ_WRITE_MULTIPLE_REGISTERS
 
     def may_broadcast(self, pdu: bytes) -> bool:
-        """Whether a request only writes, and so may go to all units at once."""
+        """Return whether a request only writes and can therefore be broadcast."""
         return pdu[0] in _BROADCAST
 
     # Reads
@@ -241,16 +247,16 @@ class Responder:
         read = partial(self._read_written, unit, start, count)
         return read(None) if written is None else _pending(function, written, read)
 
-    def _read_written(self, unit: int, start: int, count: int, refusal: ExceptionCode | None) -> bytes:
+    def _read_written(self, unit: int, start: int, count: int, exception_code: ExceptionCode | None) -> bytes:
         function = FunctionCode.READ_WRITE_MULTIPLE_REGISTERS
-        if refusal is not None:
-            return exception_response(function, refusal)
+        if exception_code is not None:
+            return exception_response(function, exception_code)
         data = self.model.read_registers(unit, Table.HOLDING_REGISTERS, start, count)
         return _counted(function, data, 2 * count)
 
 
 def _counted(function: int, data: bytes | ExceptionCode, size: int) -> bytes:
-    """Function, byte count and data; or the exception."""
+    """Build a response of function code, byte count and data, or an exception response."""
     if isinstance(data, ExceptionCode):
         return exception_response(function, data)
     if len(data) != size:
@@ -270,18 +276,18 @@ def _pending(
     return exception_response(function, written)
 
 
-def _echoed(echo: bytes, refusal: ExceptionCode | None) -> bytes:
-    return echo if refusal is None else exception_response(echo[0], refusal)
+def _echoed(echo: bytes, exception_code: ExceptionCode | None) -> bytes:
+    return echo if exception_code is None else exception_response(echo[0], exception_code)
 
 
 # --- functions that only some servers have -----------------------------------------------------------------
 
 
 def _exception_status(status: Callable[[int], int | ExceptionCode], unit: int, pdu: bytes) -> bytes:
-    found = status(unit) if len(pdu) == 1 else _VALUE
-    if isinstance(found, ExceptionCode):
-        return exception_response(pdu[0], found)
-    return bytes((pdu[0], found))
+    result = status(unit) if len(pdu) == 1 else _VALUE
+    if isinstance(result, ExceptionCode):
+        return exception_response(pdu[0], result)
+    return bytes((pdu[0], result))
 
 
 def _server_id(data: bytes, _unit: int, pdu: bytes) -> bytes:
@@ -293,8 +299,8 @@ def _server_id(data: bytes, _unit: int, pdu: bytes) -> bytes:
 def _identify(identity: Identity, _unit: int, pdu: bytes) -> bytes:
     if len(pdu) < 2 or pdu[1] != DEVICE_IDENTIFICATION:
         return exception_response(pdu[0], ExceptionCode.ILLEGAL_FUNCTION)
-    answer = identity.answer(pdu)
-    return exception_response(pdu[0], answer) if isinstance(answer, ExceptionCode) else answer
+    response = identity.answer(pdu)
+    return exception_response(pdu[0], response) if isinstance(response, ExceptionCode) else response
 
 
 def _read_files(files: Files, unit: int, pdu: bytes) -> bytes:
@@ -315,8 +321,8 @@ def _read_files(files: Files, unit: int, pdu: bytes) -> bytes:
 
 def _write_files(files: Files, unit: int, pdu: bytes) -> bytes:
     records = parse_write(pdu)
-    refusal = records if isinstance(records, ExceptionCode) else files.write_files(unit, records)
-    return pdu if refusal is None else exception_response(pdu[0], refusal)
+    exception_code = records if isinstance(records, ExceptionCode) else files.write_files(unit, records)
+    return pdu if exception_code is None else exception_response(pdu[0], exception_code)
 
 
 def _read_queue(queues: Queues, unit: int, pdu: bytes) -> bytes:

@@ -1,9 +1,9 @@
-"""RTU framing: bytes of a serial line into frames by function, length and CRC; frames into bytes.
+"""RTU framing: splitting serial data into frames by function, length and CRC, and encoding frames.
 
-MODBUS over Serial Line V1.02 §2.5.1: address, PDU, CRC; at most 256 bytes. The silence of 3.5 characters
-that ends a frame there (§2.5.1.1) cannot be seen behind a USB adapter, a scheduler or a network: a frame ends
-where its function and its counts say, if the checksum agrees. A longer silence, which the owner tells, gives
-up what was begun and ends frames of functions whose length nothing tells.
+MODBUS over Serial Line V1.02 §2.5.1: address, PDU, CRC; at most 256 bytes. The 3.5-character silence that
+ends a frame (§2.5.1.1) is not observable through a USB adapter, a scheduler or a network. Instead, a frame
+ends where its function code and byte counts indicate, if the checksum matches. A longer silence, reported by
+the caller, discards a partial frame and terminates frames of unknown length.
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ from drivers.modbus.wire.sieve import Sifted, sift
 
 ADU_SIZE_MAX: Final = 3 + PDU_SIZE_MAX  # 256 bytes, §2.5.1
 OVERHEAD: Final = 3  # address and CRC
-_RETURN_QUERY_DATA_SIZE: Final = 5  # of its PDU as it is used; the standard lets it have any length
-FAILURES_MAX: Final = 4  # places that begin no frame, looked at one by one before all are sifted at once
-SIFTED_SIZE_MIN: Final = 32  # bytes that came together, below which sifting what is held back costs more
+_RETURN_QUERY_DATA_SIZE: Final = 5  # usual PDU size; the standard allows any length
+FAILURES_MAX: Final = 4  # failed start positions tried individually before switching to `sift`
+# minimum chunk size for which `sift` is faster than trying positions individually
+SIFTED_SIZE_MIN: Final = 32
 _NONE: Final = 0
 _WAIT: Final = -1
 
@@ -34,34 +35,34 @@ Frame = tuple[int, bytes]
 
 
 class Hears(enum.Enum):
-    """What the frames on the line are, as this end hears them."""
+    """The kinds of frames that a station receives on the line."""
 
-    RESPONSES = "responses"  # a client: what it sent itself it does not hear
-    ALL = "all"  # a server: others are asked and answer on the same wire
+    RESPONSES = "responses"  # a client, which does not receive its own requests
+    ALL = "all"  # a server, which also receives the requests and responses of other slaves
 
 
-_SizeOf = Callable[[bytes], int]  # of a PDU, told from its first bytes
+_SizeOf = Callable[[bytes], int]  # returns a PDU's size from its first bytes
 _ANSWERED: Final[tuple[_SizeOf, ...]] = (response_size,)
 _ASKED: Final[tuple[_SizeOf, ...]] = (request_size,)
 _EITHER: Final[tuple[_SizeOf, ...]] = (request_size, response_size)
 
 
 def encode(unit: int, pdu: bytes) -> bytes:
-    """A frame as bytes."""
+    """Encode a unit address and PDU as an RTU frame."""
     return with_crc(bytes((unit,)) + pdu)
 
 
 @cache
-def _starts(hears: Hears) -> re.Pattern[bytes]:
-    """Where a frame could begin, so that noise is passed at the speed of `re`.
+def _starts(frame_kinds: Hears) -> re.Pattern[bytes]:
+    """Return a regular expression for possible frame starts, used to skip noise quickly.
 
-    Passes no good frame, save exceptions with codes from 32 on, which the standard does not know. Compiled
-    when a line needs it: that takes 10 ms.
+    It misses no valid frame except exception responses with non-standard codes of 32 or more. It is compiled
+    on first use because that takes 10 ms.
     """
     more = rb"(?:%b|\Z)"
-    refusal = b"[\x81-\xff]" + more % rb"[\x01-\x1f]"
-    if hears is Hears.ALL:
-        functions = b"[\x01-\x08\x0b\x0c\x0f-\x11\x14-\x18\x2b]|" + refusal
+    exception_pattern = b"[\x81-\xff]" + more % rb"[\x01-\x1f]"
+    if frame_kinds is Hears.ALL:
+        functions = b"[\x01-\x08\x0b\x0c\x0f-\x11\x14-\x18\x2b]|" + exception_pattern
         return re.compile(rb"(?s:.)" + more % (b"(?:" + functions + b")"))
     even = b"[" + b"".join(rb"\x%02x" % count for count in range(2, 251, 2)) + b"]"
     functions = b"|".join(
@@ -72,7 +73,7 @@ def _starts(hears: Hears) -> re.Pattern[bytes]:
             rb"\x18" + more % rb"\x00",
             rb"\x2b" + more % rb"[\x0d\x0e]",
             b"[\x05-\x07\x0b\x0c\x0f-\x11\x14-\x16]",
-            refusal,
+            exception_pattern,
         )
     )
     return re.compile(b"[^\x00]" + more % (b"(?:" + functions + b")"))
@@ -82,11 +83,11 @@ _NOTHING_SIFTED: Final = Sifted([], 0)
 
 
 class Framer:
-    """Cuts what is heard into frames. Holds back less than one frame: 255 bytes.
+    """Splits received data into RTU frames. It buffers at most 255 bytes and never raises.
 
-    Never raises. How the bytes were cut up when they came in makes no difference. Work is bounded by the
-    bytes, whatever they are: where one may begin a frame, two lengths of at most 256 bytes are tried; where
-    there is much noise, only at the few places from which some checksum fits.
+    The result does not depend on how the data was chunked. The work per byte is bounded for any input: at
+    each possible frame start, two lengths of at most 256 bytes are tried. In heavy noise, only the few
+    positions at which a checksum can match are tried.
     """
 
     __slots__ = (
@@ -94,12 +95,15 @@ class Framer:
         "_search", "_sifted", "_sizes", "_starts", "_stop",
     )  # fmt: skip
 
-    def __init__(self, hears: Hears, counters: Counters, *, own: Iterable[int] = ()) -> None:
-        """`own`: addresses that only requests are sent to, for nobody else answers in their name."""
-        sizes = dict.fromkeys(range(256), _EITHER if hears is Hears.ALL else _ANSWERED)
+    def __init__(self, frame_kinds: Hears, counters: Counters, *, own: Iterable[int] = ()) -> None:
+        """`own` are the locally served addresses.
+
+        Frames received with these addresses are always requests.
+        """
+        sizes = dict.fromkeys(range(256), _EITHER if frame_kinds is Hears.ALL else _ANSWERED)
         self._sizes: Final = tuple({**sizes, **dict.fromkeys(own, _ASKED)}.values())
         self._counters: Final = counters
-        self._starts: Final = _starts(hears)
+        self._starts: Final = _starts(frame_kinds)
         self._search = self._starts.search
         self._match = self._starts.match
         self._awaited: tuple[bytes, ...] = ()
@@ -107,19 +111,21 @@ class Framer:
         self._rest = b""
         self._failed = 0  # size of the longest frame at the start of `_rest` whose checksum was wrong
         self._sifted = _NOTHING_SIFTED
-        self._stop = 0  # of this pass: no place from here on is looked at before more bytes come
-        self._is_sifting = False  # in noise: places are sifted together, not looked at one by one
-        self._is_in_step = True  # nothing was heard since the last frame or silence
+        self._stop = 0  # end of this pass: later positions are not examined until more data arrives
+        # in noise, candidate positions come from `sift` instead of being tried individually
+        self._is_sifting = False
+        self._is_in_step = True  # no noise since the last frame or silence
 
     @property
     def buffered(self) -> int:
-        """Bytes held back, waiting for the rest of their frame."""
+        """The number of buffered bytes of an incomplete frame."""
         return len(self._rest)
 
     def expect(self, beginnings: Iterable[bytes], pdu_size: int = 0) -> None:
-        """Frames that begin so, address first, are taken where their function does not tell their length.
+        """Accept frames with these prefixes (address first) even if their function does not determine a
+        length.
 
-        `pdu_size`: how long they are; 0: what ends with a silence is one frame.
+        `pdu_size` is their PDU size; with 0, a frame ends at the next silence.
         """
         self._awaited = tuple(beginnings)
         self._awaited_size = pdu_size
@@ -130,18 +136,18 @@ class Framer:
             self._search, self._match = re.compile(pattern).search, re.compile(pattern).match
 
     def feed(self, data: bytes, frames: list[Frame]) -> None:
-        """Append the frames that are complete now to `frames`."""
+        """Parse `data` and append the completed frames to `frames`."""
         self._is_sifting &= len(data) >= SIFTED_SIZE_MIN
         self._scan(self._rest + data if self._rest else data, frames, is_silent=False)
 
     def silence(self, frames: list[Frame]) -> None:
-        """Nothing came for so long that nothing of what was begun will: look for frames behind it."""
+        """Discard the partial frame after an idle timeout, and append any complete frames that follow it."""
         if self._rest:
             self._scan(self._rest, frames, is_silent=True)
         self._is_in_step, self._is_sifting = True, False
 
     def clear(self) -> None:
-        """Forget what was begun: the line is another one now."""
+        """Discard buffered data after the connection has been replaced."""
         self._rest = b""
         self._failed = 0
         self._is_in_step, self._is_sifting = True, False
@@ -150,7 +156,7 @@ class Framer:
         counters = self._counters
         position, end, failures = 0, len(buffer), 0
         self._sifted, self._stop = _NOTHING_SIFTED, end
-        if not self._is_in_step:  # the byte held back may begin no frame after all
+        if not self._is_in_step:  # with more data, the buffered byte may turn out not to start a frame
             position = self._next(buffer, 0, is_silent=is_silent)
         while position < self._stop:
             size = self._size_at(buffer, position, end, is_silent=is_silent)
@@ -174,59 +180,62 @@ class Framer:
         self._rest = buffer[position:]
 
     def _next(self, buffer: bytes, position: int, *, is_silent: bool) -> int:
-        """Where the next frame may begin, from `position` on."""
+        """Return the next possible frame start at or after `position`."""
         if self._is_sifting:
-            found = self._sift(buffer, position, is_silent=is_silent)
+            next_start = self._sift(buffer, position, is_silent=is_silent)
         else:
             start = self._search(buffer, position)
-            found = start.start() if start else len(buffer)
-        if found > position:
-            self._counters.noise_bytes += found - position
+            next_start = start.start() if start else len(buffer)
+        if next_start > position:
+            self._counters.noise_bytes += next_start - position
             self._failed = 0
-        return found
+        return next_start
 
     def _sift(self, buffer: bytes, position: int, *, is_silent: bool) -> int:
-        """As a search from `position` on, at a price that does not grow with what the bytes pretend to be.
+        """Find the next possible frame start from `position`, at a cost that does not depend on the content.
 
-        What may begin a frame that is not whole yet is held back, not looked at: it will be, when it is.
+        A position that may start an incomplete frame is buffered and examined once more data has arrived.
         """
         end = len(buffer)
-        opens = end if is_silent else end - ADU_SIZE_MAX + 1  # from here on frames may be open
+        # frames that start here or later may be incomplete
+        opens = end if is_silent else end - ADU_SIZE_MAX + 1
         while position < end:
             if position >= self._sifted.until:
                 self._sifted = sift(buffer, position)
-            places, until = self._sifted
-            at = bisect_left(places, position)
-            whole = places[at] if at < len(places) else until
-            if whole == end > opens:
+            positions, until = self._sifted
+            at = bisect_left(positions, position)
+            candidate = positions[at] if at < len(positions) else until
+            if candidate == end > opens:
                 self._stop = max(position, opens)
                 return self._stop
-            if whole > opens:
-                whole = self._first_open(buffer, max(position, opens), whole)
-            if whole < until and self._match(buffer, whole):
-                return whole
-            position = whole + (whole < until)
+            if candidate > opens:
+                candidate = self._first_open(buffer, max(position, opens), candidate)
+            if candidate < until and self._match(buffer, candidate):
+                return candidate
+            position = candidate + (candidate < until)
         return end
 
     def _first_open(self, buffer: bytes, position: int, stop: int) -> int:
-        """The first place from `position` on where a frame may be open; `stop` where none is before that."""
+        """Return the first position from `position` that may start an incomplete frame, or `stop` if none
+        does.
+        """
         while position < stop:
             start = self._search(buffer, position)
             position = start.start() if start else stop
             if position < stop:
-                here = len(buffer) - position
-                sizes = self._sizes_at(buffer, position, here)
-                if sizes[0] == _WAIT or sizes[-1] > here:
+                available = len(buffer) - position
+                sizes = self._sizes_at(buffer, position, available)
+                if sizes[0] == _WAIT or sizes[-1] > available:
                     return position
             position += 1
         return stop
 
     def _size_at(self, buffer: bytes, position: int, end: int, *, is_silent: bool) -> int:
-        """Bytes of the good frame there; `_WAIT` where more bytes may make it one, `_NONE` where none can."""
-        here = end - position
+        """Return the size of the valid frame at `position`, `_WAIT` if more data is needed, or `_NONE`."""
+        available = end - position
         is_open = False
-        for size in self._sizes_at(buffer, position, here):
-            if size > here or size == _WAIT:
+        for size in self._sizes_at(buffer, position, available):
+            if size > available or size == _WAIT:
                 is_open = True
             elif size > self._failed:
                 if not crc16(buffer, position, size):
@@ -234,29 +243,36 @@ class Framer:
                 self._failed = size
         if is_open and not is_silent:
             return _WAIT
-        if is_silent and OVERHEAD < here <= ADU_SIZE_MAX and buffer.startswith(self._awaited, position):
-            return _NONE if crc16(buffer, position, here) else here
+        if is_silent and OVERHEAD < available <= ADU_SIZE_MAX and buffer.startswith(self._awaited, position):
+            return _NONE if crc16(buffer, position, available) else available
         return _NONE
 
-    def _sizes_at(self, buffer: bytes, position: int, here: int) -> tuple[int, ...]:
-        """The sizes that a frame there may have, ascending, `_WAIT` and `_NONE` among them."""
+    def _sizes_at(self, buffer: bytes, position: int, available: int) -> tuple[int, ...]:
+        """Return the possible sizes of a frame at `position`, ascending.
+
+        They may include `_WAIT` and `_NONE`.
+        """
         pdu = buffer[position + 1 : position + 1 + PDU_SIZE_MAX]
         sizes_of = self._sizes[buffer[position]]
         size = sizes_of[0](pdu)
-        size = size + OVERHEAD if 0 < size <= PDU_SIZE_MAX else self._told(size, buffer, position, here)
+        size = size + OVERHEAD if 0 < size <= PDU_SIZE_MAX else self._told(size, buffer, position, available)
         if len(sizes_of) == 1:
             return (size,)
         other = sizes_of[1](pdu)
-        other = other + OVERHEAD if 0 < other <= PDU_SIZE_MAX else self._told(other, buffer, position, here)
+        other = (
+            other + OVERHEAD if 0 < other <= PDU_SIZE_MAX else self._told(other, buffer, position, available)
+        )
         return (size, other) if size <= other else (other, size)
 
-    def _told(self, pdu_size: int, buffer: bytes, position: int, here: int) -> int:
-        """The size of a frame where its PDU tells none: `_WAIT` if it is not known yet, `_NONE` for none."""
+    def _told(self, pdu_size: int, buffer: bytes, position: int, available: int) -> int:
+        """Return the frame size when the PDU gives no usable length: `_WAIT` if not yet known, `_NONE` if
+        invalid.
+        """
         if pdu_size == NEEDS_MORE:
-            return _WAIT if here < ADU_SIZE_MAX else _NONE
+            return _WAIT if available < ADU_SIZE_MAX else _NONE
         if pdu_size != UNTOLD:
             return _NONE
-        if here <= ADU_SIZE_MAX and buffer.startswith(self._awaited, position):
+        if available <= ADU_SIZE_MAX and buffer.startswith(self._awaited, position):
             return self._awaited_size + OVERHEAD if self._awaited_size else _WAIT
         if buffer[position + 1] == FunctionCode.DIAGNOSTICS:
             return _RETURN_QUERY_DATA_SIZE + OVERHEAD

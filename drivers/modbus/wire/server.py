@@ -1,4 +1,4 @@
-"""Server side of Modbus TCP: one session for each connection, in front of what answers.
+"""The Modbus TCP server session: one per connection, passing requests to a responder.
 
 MODBUS Messaging on TCP/IP Implementation Guide V1.0b §4.4.2.
 """
@@ -22,18 +22,18 @@ from gateway.core.session import Address
 QUEUED_BYTES_MAX: Final = 256 * 1024
 # Limit (Listeners): Writes in progress on one connection to the Modbus server.
 # Beyond: Exception 4.
-OPEN_MAX: Final = 16  # writes of one connection whose outcome is not known yet; above it they are refused
+OPEN_MAX: Final = 16  # pending writes per connection; more are rejected
 
 
 class UnknownUnit(enum.Enum):
-    """What a request to a unit that is not served gets."""
+    """How to respond to a request for a unit that is not served."""
 
-    EXCEPTION = "exception"  # 0x0B, as a gateway whose target device failed to respond
-    SILENCE = "silence"  # nothing, as on a serial line
+    EXCEPTION = "exception"  # exception 0x0B, "gateway target device failed to respond"
+    SILENCE = "silence"  # no response, as on a serial line
 
 
 class Indication(msgspec.Struct, frozen=True, gc=False):
-    """One request was taken. `code`: the exception it got, None for a good answer. For counters and logs."""
+    """A record of one handled request, for counters and logs. `code` is its exception code, or None."""
 
     unit: int
     function: int
@@ -41,16 +41,17 @@ class Indication(msgspec.Struct, frozen=True, gc=False):
 
 
 class ServerSession:
-    """One connection: every request of a segment is taken, answers go out in order.
+    """The server session of one connection. It handles pipelined requests and sends responses in order.
 
-    A write that the model hands on (`Later`) is answered when `conclude` tells its outcome; requests behind
-    it are answered meanwhile, which the transaction identifier permits (§4.1).
+    A deferred write (`Later`) is answered when `conclude` supplies its result. Later requests are answered
+    meanwhile, which the transaction identifier permits (§4.1).
 
-    Nothing is answered with server device busy (6), as §4.4.2.2 of the guide has it: it invites to send the
-    same once more, and a write that is repeated later is another one than was meant.
+    Contrary to §4.4.2.2 of the guide, exception 6 (server device busy) is never used: it invites a retry, and
+    a write repeated later may no longer have the intended effect.
 
-    A malformed frame raises `RemoteProtocolError`, as does a peer that goes on asking and takes no answers:
-    close this connection, no other is touched. Answers to what came before are still in `to_send`.
+    `RemoteProtocolError` is raised for a malformed frame, and if the peer keeps sending requests without
+    reading responses. The caller should close this connection; others are unaffected. Responses to earlier
+    requests remain available from `to_send`.
     """
 
     ignores_sent: Final = True
@@ -62,29 +63,30 @@ class ServerSession:
         unknown_unit: UnknownUnit = UnknownUnit.EXCEPTION,
         has_datagrams: bool = False,
     ) -> None:
-        """`has_datagrams`: one UDP client, each of whose requests comes in a datagram of its own."""
+        """`has_datagrams` is true for a UDP client, which sends each request in a separate datagram."""
         self._responder: Final = responder
         self._unknown_unit: Final = unknown_unit
         self._has_datagrams: Final = has_datagrams
-        self.malformed = 0  # datagrams that were no frames, and were dropped
+        self.malformed = 0  # number of invalid datagrams that were dropped
         self._framer = mbap.Framer()
         self._out: list[bytes] = []
         self._queued = 0  # bytes in `_out`
         self._open: dict[object, tuple[int, int, Callable[[ExceptionCode | None], bytes]]] = {}
-        self._withheld: list[Indication] = []  # of the segment that ended in garbage
+        # requests that preceded invalid data in a segment; returned by `lost`
+        self._withheld: list[Indication] = []
 
     @property
     def is_answering(self) -> bool:
-        """Whether a write waits for its outcome."""
+        """Whether the result of a write is pending."""
         return bool(self._open)
 
     @property
     def is_receiving(self) -> bool:
-        """Whether a request is incomplete."""
+        """Whether a request has been partially received."""
         return bool(self._framer.buffered)
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Indication]:  # noqa: ARG002
-        """Take requests and queue their answers."""
+        """Handle received requests and queue their responses."""
         if self._has_datagrams:
             frame = mbap.decode(data)
             self.malformed += frame is None
@@ -99,27 +101,27 @@ class ServerSession:
             raise
         return [self._serve(*frame) for frame in frames]
 
-    def conclude(self, token: object, refusal: ExceptionCode | None) -> bool:
-        """The outcome of a write handed on; queues its answer. Whether this connection waited for it."""
-        found = self._open.pop(token, None)
-        if found is None:
+    def conclude(self, token: object, exception_code: ExceptionCode | None) -> bool:
+        """Queue the response to a deferred write. Return whether this connection was waiting for it."""
+        pending = self._open.pop(token, None)
+        if pending is None:
             return False
-        transaction, unit, conclude = found
-        self._queue(transaction, unit, conclude(refusal))
+        transaction, unit, conclude = pending
+        self._queue(transaction, unit, conclude(exception_code))
         return True
 
     def to_send(self, now_ns: int) -> list[bytes]:  # noqa: ARG002
-        """Answers to send now, in the order of their requests."""
+        """Return and clear the queued responses, oldest first."""
         out, self._out = self._out, []
         self._queued = 0
         return out
 
     def sent(self, now_ns: int) -> list[Indication]:  # noqa: ARG002
-        """Nothing depends on it."""
+        """Return no events: this session ignores send completion."""
         return []
 
     def lost(self, now_ns: int) -> list[Indication]:  # noqa: ARG002
-        """The connection is gone: unsent answers are forgotten."""
+        """Discard unsent responses and reset the session after the connection is lost."""
         events, self._withheld = self._withheld, []
         self._out = []
         self._open.clear()
@@ -128,11 +130,11 @@ class ServerSession:
         return events
 
     def deadline_ns(self) -> int | None:
-        """Never: idle connections are the owner's business."""
+        """Return None: the caller handles idle timeouts."""
         return None
 
     def on_deadline(self, now_ns: int) -> list[Indication]:  # noqa: ARG002
-        """Never called."""
+        """Return no events: this session has no deadlines."""
         return []
 
     def _serve(self, transaction: int, unit: int, pdu: bytes) -> Indication:
@@ -143,18 +145,18 @@ class ServerSession:
                 self._queue(transaction, unit, exception_response(function, code))
             return Indication(unit, function, code)
         if len(self._open) >= OPEN_MAX and self._responder.may_write(pdu):
-            answer: bytes | Open | None = exception_response(function, ExceptionCode.SERVER_DEVICE_FAILURE)
+            response: bytes | Open | None = exception_response(function, ExceptionCode.SERVER_DEVICE_FAILURE)
         else:
-            answer = self._responder.answer(unit, pdu)
-        if isinstance(answer, Open):
-            self._open[answer.token] = (transaction, unit, answer.conclude)
+            response = self._responder.answer(unit, pdu)
+        if isinstance(response, Open):
+            self._open[response.token] = (transaction, unit, response.conclude)
             return Indication(unit, function, None)
-        if answer is None:
+        if response is None:
             return Indication(unit, function, None)
-        self._queue(transaction, unit, answer)
-        return Indication(unit, function, answer[1] if answer[0] & EXCEPTION_FLAG else None)
+        self._queue(transaction, unit, response)
+        return Indication(unit, function, response[1] if response[0] & EXCEPTION_FLAG else None)
 
-    def _queue(self, transaction: int, unit: int, answer: bytes) -> None:
-        frame = mbap.encode(transaction, unit, answer)
+    def _queue(self, transaction: int, unit: int, response: bytes) -> None:
+        frame = mbap.encode(transaction, unit, response)
         self._out.append(frame)
         self._queued += len(frame)
