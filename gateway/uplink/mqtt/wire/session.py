@@ -617,6 +617,7 @@ class ClientSession:
         self._outgoing.unsent.clear()
         self._out.clear()
         self._buffer.clear()
+        self._skip = 0
 
     def _take_events(self) -> list[Event]:
         if not self._events:

@@ -132,6 +132,15 @@ def test_a_payload_of_any_size_is_skipped_where_a_limit_cannot_be_announced(piec
     ]  # fmt: skip
 
 
+def test_a_connection_lost_inside_a_skipped_payload_does_not_affect_the_next_one() -> None:
+    script = Script(Version.V311, maximum_packet_size=1000)
+    script.connect()
+    script.session.receive(encode(Publish(topic="a/b", payload=b"x" * 4000), Version.V311)[:2000], 0)
+    script.session.lost(0)
+    script.connect()
+    assert script.session.state is State.CONNECTED
+
+
 @BOTH
 def test_our_own_limit_holds_where_the_server_announces_none(version: Version) -> None:
     script = Script(version, outgoing_packet_size_max=100)
