@@ -37,7 +37,10 @@ _WRITES: Final = frozenset(
 
 
 class Registers:
-    """The registers and bits of a test case. Raises ValueError with a user-facing message for invalid data."""
+    """The registers and bits of a test case.
+
+    Raises ValueError with a user-facing message for invalid data.
+    """
 
     def __init__(self, contents: Mapping[str | int, Given]) -> None:
         self._items: dict[tuple[Table, int], int] = {}

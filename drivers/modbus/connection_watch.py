@@ -111,7 +111,9 @@ class ConnectionWatch:
             self._replace()
 
     def is_all_silent(self) -> bool:
-        """Return whether the previous connection was unresponsive and this one has received nothing either."""
+        """Return whether the previous connection was unresponsive and this one has
+        received nothing either.
+        """
         return self._connections.follows_mute and not self._connections.has_heard
 
     def _other_device(self, unit: int) -> Device | None:

@@ -192,7 +192,9 @@ class Scan:
         return jobs
 
     def link_back(self) -> None:
-        """Schedule a retry of rejected addresses after a reconnect, since the device may have been replaced."""
+        """Schedule a retry of rejected addresses after a reconnect, since the device
+        may have been replaced.
+        """
         self._is_probe_due = self._plan.has_learned
 
     def take(self, job: ReadJob, event: Event, now_ns: int) -> Verdict:
@@ -296,7 +298,9 @@ class Scan:
         return self._refused_again_ns if self._refused_wait_ns else None
 
     def _note_refusal(self, job: ReadJob, now_ns: int) -> None:
-        """Schedule an early retry of a newly rejected read, since a booting device may reject reads briefly."""
+        """Schedule an early retry of a newly rejected read, since a booting device may
+        reject reads briefly.
+        """
         self._was_good = self._was_good or bool(job.block.raw)
         self._refused_wait_ns = REFUSED_FIRST_NS
         self._refused_again_ns = now_ns + REFUSED_FIRST_NS

@@ -41,7 +41,10 @@ def pair_problems(section: KeyPair) -> Iterator[Problem]:
 
 
 def server_problems(section: CertificateKeys) -> Iterator[Problem]:
-    """Yield a problem for each of `ca`, `cert` and `key_file` that is missing. A TLS server needs all three."""
+    """Yield a problem for each of `ca`, `cert` and `key_file` that is missing.
+
+    A TLS server needs all three.
+    """
     for key in CERTIFICATE_KEYS:
         if getattr(section, key) is None:
             yield Problem((), f"no '{key}'", f"{key}: both sides show certificates")

@@ -136,7 +136,9 @@ class Devices:
         )
 
     def attribute_names(self) -> set[str]:
-        """Return the names of all user-defined attributes (placeholders), including those of invalid devices."""
+        """Return the names of all user-defined attributes (placeholders), including
+        those of invalid devices.
+        """
         links = self._links.section.items if isinstance(self._links.section, Mapping) else {}
         nodes = [*links.values(), *self.effective.items.values()]
         names = set(self._site_attributes)

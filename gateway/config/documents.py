@@ -221,7 +221,10 @@ def load_document_map(path: Path) -> DocumentMap:
 def read_document_map(
     path: Path, errors: Collector, read_file: Callable[[Path], bytes] = read_whole
 ) -> DocumentMap | None:
-    """Read a document map from a file and report errors to the collector. Return None if the map is unusable."""
+    """Read a document map from a file and report errors to the collector.
+
+    Return None if the map is unusable.
+    """
     node = read_sections(path, SECTIONS, errors, what="a map for documents", read_file=read_file)
     if node is None:
         return None

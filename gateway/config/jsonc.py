@@ -52,19 +52,19 @@ class _Reader:
     def _value(self, depth: int) -> Node:
         self._skip()
         position = self._place()
-        kind, token = self._next("a value")
+        kind, lexeme = self._next("a value")
         if kind == "text":
-            return Scalar(self._string(token, position), position)
+            return Scalar(self._string(lexeme, position), position)
         if kind == "word":
-            return Scalar(_WORDS[token], position)
+            return Scalar(_WORDS[lexeme], position)
         if kind == "number":
-            return Scalar(self._number(token), position)
-        if token not in "{[":
+            return Scalar(self._number(lexeme), position)
+        if lexeme not in "{[":
             self._at -= 1
-            self._fail(f"'{token}'", "a value")
+            self._fail(f"'{lexeme}'", "a value")
         if depth >= DEPTH_MAX:
             self._fail(f"more than {DEPTH_MAX} levels", "a flatter file")
-        return self._mapping(position, depth) if token == "{" else self._list(position, depth)
+        return self._mapping(position, depth) if lexeme == "{" else self._list(position, depth)
 
     def _list(self, position: FilePosition, depth: int) -> Sequence:
         node = Sequence(position)

@@ -60,7 +60,8 @@ def leave_out_unfound(devices: MutableMapping[str, DeviceSpec], errors: Collecto
             reference
             for spec in devices.values()
             for tag in tags_with(spec.tags, is_calculated).values()
-            for reference in _WORD.findall(tag.model.expr or "") if _is_unfound(reference, errors.growing, devices)
+            for reference in _WORD.findall(tag.model.expr or "")
+            if _is_unfound(reference, errors.growing, devices)
         }  # fmt: skip
         reason = "tags that are not found yet"
         leave_out_calculated(devices, lost, errors, reason=reason, needed="those tags")

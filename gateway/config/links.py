@@ -139,8 +139,10 @@ class Links:
             (
                 position,
                 f"neither link nor host in device {name}",
-                f"link: {link_choices}; or host: of the device; or tags with expr: alone, calculated "
-                "from others",
+                (
+                    f"link: {link_choices}; or host: of the device; or tags with expr: alone, calculated "
+                    "from others"
+                ),
             )
         )
         return None

@@ -101,17 +101,17 @@ def _items(
     quote = ""
     while True:
         for match in _PIECE.finditer(lines[number], column):
-            token = match[0]
-            if token in ('"""', "'''"):
-                quote = "" if quote == token else quote or token
+            lexeme = match[0]
+            if lexeme in ('"""', "'''"):
+                quote = "" if quote == lexeme else quote or lexeme
             elif quote:
                 continue
-            elif token in "[{":
-                if token == "{" and depth == 1:
+            elif lexeme in "[{":
+                if lexeme == "{" and depth == 1:
                     yield (*path, table_count), FilePosition(file, number + 1, match.start() + 1)
                     table_count += 1
                 depth += 1
-            elif token in "]}":
+            elif lexeme in "]}":
                 depth -= 1
         number, column = number + 1, 0
         if (depth <= 0 and not quote) or number >= len(lines):

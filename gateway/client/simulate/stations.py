@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -149,9 +150,7 @@ async def _serve(served: Sequence[Stations], *, for_s: float | None) -> int:
     on_lines(lambda line: _execute(line, served, stop))
     async with asyncio.TaskGroup() as group:
         tasks = [
-            group.create_task(
-                stations.values.run(stations.server, lambda stations=stations: _ready(stations))
-            )  # type: ignore[misc]  # the default argument binds the loop variable
+            group.create_task(stations.values.run(stations.server, partial(_ready, stations)))
             for stations in served
         ]
         await wait_at_most(for_s, stop)

@@ -54,7 +54,7 @@ def compile_virtual(
     if problems:
         return VirtualPlan(), problems
     index = LayoutIndex(read)
-    layout_of = {i.tag: location[0] for compiled_tag in compiled_tags.values() for i in compiled_tag.calculation.inputs
+    layout_of = {i.tag: location[0] for entry in compiled_tags.values() for i in entry.calculation.inputs
                  if (location := index.named(i.tag)) is not None}  # fmt: skip
     sources: dict[str, frozenset[Source]] = {}
     points: list[VirtualPoint] = []

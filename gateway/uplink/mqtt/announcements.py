@@ -28,7 +28,9 @@ class Announcements:
     """The current discovery messages, and those that still have to be published."""
 
     def __init__(self, on_birth: Callable[[], None] = lambda: None) -> None:
-        """`on_birth()` is called when a consumer has restarted and so lost all values that are not retained."""
+        """`on_birth()` is called when a consumer has restarted and so lost all values
+        that are not retained.
+        """
         self._on_birth = on_birth
         self._wanted: Mapping[str, bytes] = {}
         self._due: dict[str, bytes] = {}  # an empty payload clears a topic

@@ -135,7 +135,10 @@ class RecordSender:
         return count, size_bytes, qos > 0
 
     def divert(self) -> bool:
-        """Move the next messages to the store while their topics are paused. Return whether any were moved."""
+        """Move the next messages to the store while their topics are paused.
+
+        Return whether any were moved.
+        """
         assert self._store is not None
         block = self._blocks[0]
         before = block.sent

@@ -63,7 +63,9 @@ class Refusals:
         self._retained: Final[dict[bytes, bytes]] = {}
 
     def describe(self) -> str:
-        """Describe the rejected subscriptions and internal topics for the status, or return an empty string."""
+        """Describe the rejected subscriptions and internal topics for the status, or
+        return an empty string.
+        """
         topics = self.own.describe("the topic", lambda topic: topic.decode(errors="replace"))
         return "; ".join(filter(None, (self._subscriptions.describe(), topics)))
 
