@@ -40,7 +40,7 @@ def main(package: str) -> int:
         old, new = add_package(site, old_package), add_package(site, Path(package))
         for what, step in {
             f"the package of {RELEASE}": site.install,
-            "pairing": site.pairs,
+            "pairing": lambda: site.pairs(status_names_fleet=False),  # that line is newer than the release
             "update": lambda: update_to(site, new, has_features=True),
             "back": lambda: update_to(site, old, has_features=False),
             "all of this lost nothing": Updates(site).loses_nothing,
