@@ -39,8 +39,7 @@ class PatientThread:
             if error is not None:
                 future.set_exception(error)
             else:
-                # without an error, `result` is the call's return value
-                future.set_result(result)  # type: ignore[arg-type]
+                future.set_result(result)  # type: ignore[arg-type]  # without an error, `result` is the call's return value
 
         def call() -> None:
             result, exception = None, None

@@ -155,8 +155,7 @@ class ServerLink(Link):
 
     role: Literal["server"] = Field(description="server: others connect and read points of the gateway.")
 
-    # not configurable: a server does not read devices
-    timestamps: ClassVar[Literal["device"]] = "device"  # type: ignore[misc]
+    timestamps: ClassVar[Literal["device"]] = "device"  # type: ignore[misc]  # not configurable: a server does not read devices
 
     guard: ClassVar[str] = "transport: tls, or allow: with who may connect"
     """The keys that restrict who can connect, for the warning about open servers."""

@@ -95,8 +95,7 @@ class Report(Model):
 class PublishReport(Report):
     """The `report` settings of a publish rule."""
 
-    # adds "bend" to the base class's values
-    on: Literal["change", "scan", "bend"] = Field(  # type: ignore[assignment]
+    on: Literal["change", "scan", "bend"] = Field(  # type: ignore[assignment]  # adds "bend" to the base class's values
         "change",
         description="change: values that changed by more than their deadband, or whose quality changed; "
         "scan: every value; bend: only corners, so that straight lines between them are never further from "

@@ -15,8 +15,7 @@ from gateway.api.request import Answer, Caller, Listener, Request
 from gateway.api.route_table import FeatureRoutes
 from gateway.core.role import Role
 from tests.api.fake_source import FakeSource
-from tests.api.test_http import get, talk
-from tests.api.test_route_table import route
+from tests.api.request_rig import get, route, talk
 from tests.api.v1_rig import ask, http_server, router_of, send
 from tests.patience import patience
 

@@ -25,6 +25,7 @@ from gateway.api.v1_router import Pending, V1Router
 from gateway.core.admission import ConnectionTable
 from gateway.pipeline.views.source import Points, Status
 from tests.api.fake_source import FakeSource, plant_status, point
+from tests.api.request_rig import get, talk
 from tests.api.v1_rig import ask, http_server, status_router
 from tests.api.web_rig import _Wire
 from tests.declared_limits import reaches
@@ -74,24 +75,6 @@ def test_a_client_that_takes_nothing_does_not_hold_up_the_end(monkeypatch: pytes
         writer.transport.abort()
 
     serve(scenario)
-
-
-async def talk(server: HttpServer, data: bytes, *, chunk: int | None = None, eof: bool = True) -> bytes:
-    """Send bytes, read until the server closes."""
-    reader, writer = await asyncio.open_connection(*server.address)
-    step = chunk or max(len(data), 1)
-    for start in range(0, len(data), step):
-        writer.write(data[start : start + step])
-        await writer.drain()
-    if eof:
-        writer.write_eof()
-    answer = await reader.read()
-    writer.close()
-    return answer
-
-
-def get(path: str, *, host: str = "localhost", method: str = "GET", more: str = "") -> bytes:
-    return f"{method} {path} HTTP/1.1\r\nHost: {host}\r\n{more}\r\n".encode()
 
 
 def parse(data: bytes, *methods: bytes) -> list[tuple[int, dict[bytes, bytes], bytes]]:

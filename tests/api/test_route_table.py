@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import Any
 
 import pytest
 
@@ -13,12 +12,8 @@ from gateway.api.route import Route
 from gateway.api.route_table import FeatureRoutes
 from gateway.api.v1_router import Pending
 from gateway.core.role import Role
+from tests.api.request_rig import route
 from tests.api.v1_rig import ask, router_of
-
-
-def route(path: str = "/hello", **fields: Any) -> Route:
-    defaults = {"method": "GET", "role": Role.VIEWER, "served": Listener.V1, "summary": "Hello."}
-    return Route(**{**defaults, "path": path, "handle": lambda request: answer(request.variables), **fields})
 
 
 def test_a_route_needs_a_role_that_its_listeners_can_check() -> None:

@@ -74,8 +74,7 @@ async def show(
         if has_input:
             stack.enter_context(typing(prompt))
         while True:
-            # `draw` returns a renderable
-            live.update(draw(prompt.typed if has_input else None), refresh=True)  # type: ignore[arg-type]
+            live.update(draw(prompt.typed if has_input else None), refresh=True)  # type: ignore[arg-type]  # `draw` returns a renderable
             await asyncio.sleep(DRAW_S)
 
 

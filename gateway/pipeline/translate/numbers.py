@@ -31,7 +31,6 @@ class NumberTexts:
         if self._classes is None or tuple(map(type, values)) != self._classes:
             return None
         text = encode(values)
-        # all are numbers
-        if b"null" in text or max(values) > INTEGER_MAX or min(values) < INTEGER_MIN:  # type: ignore[type-var, operator]
+        if b"null" in text or max(values) > INTEGER_MAX or min(values) < INTEGER_MIN:  # type: ignore[type-var, operator]  # all are numbers
             return None
         return text[1:-1].split(b",")
