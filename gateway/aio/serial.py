@@ -64,7 +64,7 @@ class SerialOpener:
 
     @property
     def awaited(self) -> str:
-        """What `open` waits for, for timeout messages: the port's kernel driver."""
+        """Name the port's kernel driver as the cause of a timeout in `open`."""
         return f"end to the opening of {self._port}: its driver hangs"
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:

@@ -11,6 +11,7 @@ from typing import Any, Final, Literal, TypeAlias
 import msgspec
 from starlette.requests import Request
 
+from gateway.aio.cancellation import is_cancelling
 from gateway.api.management.gateway_link import GatewayGone, GatewayLink
 from gateway.api.management.tag_image import TagImage
 from gateway.api.management.wire import Reply
@@ -163,8 +164,7 @@ def _checked_values(values: object) -> dict[str, Any]:
 def _ends_request(error: BaseException) -> bool:
     """Return whether an error in one part of a page concerns the whole request."""
     if isinstance(error, asyncio.CancelledError):
-        task = asyncio.current_task()
-        return task is not None and task.cancelling() > 0
+        return is_cancelling()
     return isinstance(error, GatewayGone) or (
         isinstance(error, Refused) and error.problem.status in _PAGE_ERRORS
     )

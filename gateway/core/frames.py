@@ -10,7 +10,7 @@ import msgspec
 
 # Limit (Devices): Frames of one link that are kept while its traffic is monitored.
 # Beyond: The oldest are dropped and counted.
-FRAMES_MAX: Final = 1000  # per link; the reader is told how many older frames were dropped
+FRAMES_MAX: Final = 1000  # per link; the response counts the older frames that were dropped
 WATCH_MAX_NS: Final = 600_000_000_000  # longest capture time that one request can set
 AT_ONCE_MAX: Final = 200  # frames described in one call, which takes some milliseconds
 
