@@ -40,7 +40,8 @@ class ComponentComparison:
         """Yield each component that is worse than before. Removed components are not reported."""
         for key, old in self._before.components.items():
             successors = self._successors(key, old)
-            if key == CONSOLE and not successors and old.state == "ok" and subject_of(key) not in waived:
+            is_console_missing = key == CONSOLE and not successors and self._now.reports_console
+            if is_console_missing and old.state == "ok" and subject_of(key) not in waived:
                 yield Finding((subject_of(key),), "the console does not run")
             subjects = tuple(map(subject_of, successors))
             if successors and not any(subject in waived for subject in subjects):

@@ -207,6 +207,13 @@ def test_documents_of_an_earlier_release_are_judged_by_its_status() -> None:
     assert judged(before, after).fault == "destination lab fails: connection refused"
 
 
+def test_a_release_that_does_not_report_its_console_is_kept() -> None:
+    status = {"started": "", "config_version": "", "changes_per_s": 0, "uplinks": [], "cluster": None}
+    status |= {"health": {"reasons": []}}
+    after = earlier_snapshot(msgspec.convert(status, EarlierStatus), pid=1, tags={})
+    assert judged(snapshot({CONSOLE: part()}), after).outcome is Outcome.KEEP
+
+
 @pytest.mark.parametrize(
     ("is_busy", "arrived", "delivered", "outcome"),
     [(True, 2, 0, "waiting"), (True, 2, 1, "keep"), (True, 10, 0, "worse"), (False, 0, 0, "keep")],

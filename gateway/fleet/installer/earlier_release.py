@@ -61,7 +61,8 @@ class EarlierStatus(StatusExcerpt, kw_only=True):
 def earlier_snapshot(status: EarlierStatus, *, pid: int, tags: Mapping[str, bool]) -> GatewaySnapshot:
     """Return a snapshot without probes and clients. `tags` says whether each is good."""
     absence = None if status.cluster is None else describe_absence(status.cluster)
-    return snapshot_of(status, pid=pid, tags=tags, components=dict(_components(status)), absence=absence)
+    snapshot = snapshot_of(status, pid=pid, tags=tags, components=dict(_components(status)), absence=absence)
+    return msgspec.structs.replace(snapshot, reports_console=False)
 
 
 def _components(status: EarlierStatus) -> Iterator[tuple[str, ComponentSnapshot]]:

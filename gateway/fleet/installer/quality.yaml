@@ -24,7 +24,6 @@ trial:
 
 kinds:
   configurations, maps, releases and drivers: {status: done, proof: [tests/fleet/installer/test_kinds.py, tests/fleet/installer/test_real_gateway.py]}
-  a roll-out of the previous release with the console enabled: {status: todo, why: "the health check reports that the console does not run, and rolls back; tests/appliance/fleet_upgrade.py fails at that step"}
   firmware on the simulated board: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_firmware"]}
   firmware of before that the fleet never had: {status: exempt, why: "a board does not hand out its image; its own trial still brings it back"}
   withdrawing an image that waits for a board's restart: {status: todo, why: "an order to go back waits until the board is done"}
