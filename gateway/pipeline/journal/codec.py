@@ -185,7 +185,7 @@ def _extension(code: int, data: memoryview) -> Any:
         return bytes(data).decode("utf-8", "surrogatepass")
     if code == _ODD_STRUCTURE:
         return dict(_decode_pairs(data))
-    raise ValueError(f"extension {code} is none of ours")
+    raise ValueError(f"unknown msgpack extension type {code}")
 
 
 _decode_stored: Final = msgspec.msgpack.Decoder(StoredBatch).decode

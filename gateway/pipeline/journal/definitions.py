@@ -56,7 +56,7 @@ class Definitions:
         digest = sha256(content).digest()
         if self._layout_users.setdefault(layout_id, digest) != digest:
             raise InvariantError(
-                f"{layout!r}: its definition has the checksum of another one; rename its scan class"
+                f"{layout!r}: its definition has the same checksum as another layout; rename its scan class"
             )
         if (active := self._log.active) is not None:
             self._places.builder(active).add_layout(layout_id, active.planned)

@@ -93,7 +93,7 @@ class Historian:
     def ask(self, query: Question, now: RunningEpoch) -> Pages:
         """Return a generator that computes one page. Its steps raise `HistoryError` and `StorageError`."""
         if query.to_ns <= query.from_ns:
-            raise HistoryError("the time asked for ends before it begins")
+            raise HistoryError("the end of the time range must be after its start")
         if not 0 < query.limit <= LIMIT_MAX:
             raise HistoryError(f"limit: found {query.limit}, expected 1 to {LIMIT_MAX}")
         return self._guarded(query, now)
@@ -109,7 +109,9 @@ class Historian:
                     return page
         except OSError as error:
             raise StorageError(f"{error.filename or 'history'}: cannot read: {error.strerror}") from error
-        raise HistoryError("the journal changes faster than it can be read: ask again, or for less")
+        raise HistoryError(
+            "the journal is changing faster than it can be read: retry, or request a shorter time range"
+        )
 
     def _scan(self, lane: HistoryLane, query: Question) -> LaneScan:
         return LaneScan(
@@ -167,7 +169,9 @@ class Historian:
                 not requested.from_ns < from_ns < requested.to_ns
                 or requested.bounds(requested.index(from_ns))[0] != from_ns
             ):
-                raise HistoryError(f"after: found {query.after!r}, expected that of the answer before")
+                raise HistoryError(
+                    f"after: found {query.after!r}, expected the value from the previous response"
+                )
         findings = self._findings.of(query.wanted)
         key = PageKey(query.after, query.to_ns, every_ns, query.functions, query.limit, query.calendar)
         ready = findings.page(key, now.wall_ns)
@@ -236,7 +240,9 @@ class Historian:
     @staticmethod
     def _check(names: set[str]) -> None:
         if len(names) > LIMIT_MAX:
-            raise HistoryError(f"{len(names)} points match, at most {LIMIT_MAX} are aggregated at once")
+            raise HistoryError(
+                f"{len(names)} points match, but at most {LIMIT_MAX} can be aggregated in one query"
+            )
 
     def _dated(self, lane: HistoryLane, segment: Segment, segment_index: SegmentIndex) -> SegmentIndex:
         """Return a segment's index with times corrected by the known boots.
@@ -290,7 +296,7 @@ def _check_types(query: Question, points: Sequence[Point]) -> None:
     name = next((function.name for function in query.functions if function.name in OVER_TRUTH), None)
     if name is not None and points and all(point.type is not ValueType.BOOL for point in points):
         description = f"{name} of {points[0].name}, which is {points[0].type.value}"
-        raise HistoryError(f"with: found {description}, expected what is true or false")
+        raise HistoryError(f"with: found {description}, expected a boolean point")
 
 
 def _together(all_spans: Spans, of_page: int, runs: Mapping[int, Run]) -> int:
@@ -356,12 +362,12 @@ def _key(token: str) -> Key:
     if not token:
         return NOTHING
     if len(parts) != 3 or not all(part.isascii() and part.isdigit() and len(part) < 20 for part in parts):
-        raise HistoryError(f"after: found {token[:80]!r}, expected that of the answer before")
+        raise HistoryError(f"after: found {token[:80]!r}, expected the value from the previous response")
     epoch, seq, row = map(int, parts)
     return (epoch, seq, row - 2)
 
 
 def _time(token: str) -> int:
     if not (token.isascii() and token.isdigit() and len(token) < 20):
-        raise HistoryError(f"after: found {token[:80]!r}, expected that of the answer before")
+        raise HistoryError(f"after: found {token[:80]!r}, expected the value from the previous response")
     return int(token)

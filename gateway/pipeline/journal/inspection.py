@@ -88,8 +88,8 @@ def journal_directory(directory: Path) -> Path:
             return candidate
     lanes = " or ".join(lane.name.lower() for lane in Priority)
     raise StorageError(
-        f"{directory}: no journal here: expected a state directory with `journal` in it, or the journal's own"
-        f" directory with {lanes} in it"
+        f"{directory}: no journal found: expected a state directory that contains `journal`, or a journal "
+        f"directory that contains {lanes}"
     )
 
 

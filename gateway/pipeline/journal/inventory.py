@@ -77,7 +77,7 @@ class Missing(msgspec.Struct, frozen=True, kw_only=True):
     def __str__(self) -> str:
         range_text = f"records after {_place(self.after)} up to {_place(self.upto)}"
         if self.records is None:
-            return f"{self.name}: {self.reason}: {range_text}; how many is not known"
+            return f"{self.name}: {self.reason}: {range_text}; their number is unknown"
         total = sum(self.records.values())
         times = f", recorded {_time(self.first_time_ns)} to {_time(self.last_time_ns)}" if total else ""
         values = f" with {sum(self.values.values())} values" if self.values else ""
@@ -118,7 +118,7 @@ def missing(
     for older, newer in itertools.pairwise(segments):
         gap = (older.last, newer.after)
         if gap[0] < gap[1] and gap not in reported and not any(_is_within(loss, gap) for loss in losses):
-            reason = f"no file has what stood between it and {older.name}"
+            reason = f"no file contains the records between this file and {older.name}"
             losses.append(Missing(name=newer.name, after=gap[0], upto=gap[1], reason=reason))
     return losses
 
@@ -133,7 +133,7 @@ def _gone(content: Content) -> Missing:
         name=content.name,
         after=content.after,
         upto=content.last,
-        reason="the file is gone",
+        reason="the file is missing",
         first_time_ns=content.first_time_ns,
         last_time_ns=content.last_time_ns,
         records=content.records,
@@ -147,7 +147,7 @@ def _shorter(content: Content, existing: Segment, records: Mapping[str, int]) ->
         name=content.name,
         after=existing.last,
         upto=content.last,
-        reason="the file is shorter than it was, or an older copy",
+        reason="the file was truncated or replaced with an older copy",
         first_time_ns=existing.last_time_ns or content.first_time_ns,
         last_time_ns=content.last_time_ns,
         records={stream: max(0, count) for stream, count in left.items()},

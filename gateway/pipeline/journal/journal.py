@@ -142,7 +142,7 @@ class Journal:
         Raises `StorageError` if the directory is locked, unusable or in a newer format.
         """
         try:
-            recoveries, filed, logged = self._find()
+            recoveries, file_epoch, log_epoch = self._find()
         except BaseException:
             self._unlock()
             raise
@@ -156,8 +156,10 @@ class Journal:
             if self._writing is Writing.THREAD:
                 lane.log.start()
         messages = [message for recovery in recoveries for message in _messages(recovery)]
-        if filed < logged:
-            messages.append(f"epoch file says {filed}, the log {logged}: the log counts")
+        if file_epoch < log_epoch:
+            messages.append(
+                f"the epoch file has epoch {file_epoch}, but the log has {log_epoch}: using the log's epoch"
+            )
         return Recovery(epoch=self.epoch, lanes=recoveries, messages=tuple(messages))
 
     def _find(self) -> tuple[tuple[LaneRecovery, ...], int, int]:
@@ -165,18 +167,18 @@ class Journal:
             self._filesystem.make_directory(self._directory)
             self._lock_file = self._filesystem.lock(self._directory / "lock")
             file = NumberFile(self._directory / "epoch", filesystem=self._filesystem)
-            filed = max(file.read())
-            recoveries = tuple(lane.open(filed) for lane in self._each_lane)
+            file_epoch = max(file.read())
+            recoveries = tuple(lane.open(file_epoch) for lane in self._each_lane)
             self.missing_records = sum(loss.count for lane in recoveries for loss in lane.missing)
-            logged = max((lane.epoch_max for lane in self._each_lane), default=0)
-            self.epoch = max(filed, logged) + 1 if filed or logged else self._first_epoch
+            log_epoch = max((lane.epoch_max for lane in self._each_lane), default=0)
+            self.epoch = max(file_epoch, log_epoch) + 1 if file_epoch or log_epoch else self._first_epoch
             file.write(self.epoch)
         except OSError as error:
-            hint = "free some space" if error.errno in NO_ROOM else "check the disk and its permissions"
+            hint = "free some disk space" if error.errno in NO_ROOM else "check the disk and its permissions"
             path = error.filename or self._directory
             reason = f"{path}: {error.strerror or error}; {hint}"
             raise StorageError(f"cannot open the journal in {self._directory}: {reason}") from error
-        return recoveries, filed, logged
+        return recoveries, file_epoch, log_epoch
 
     def _unlock(self) -> None:
         if self._lock_file is not None:
@@ -378,9 +380,9 @@ class Journal:
         """Seal the active segment early, since retention deletes only whole segments."""
         self._lanes[lane].seal()
 
-    def run_soon(self, lane: Priority, errand: Callable[[], None]) -> None:
+    def run_soon(self, lane: Priority, task: Callable[[], None]) -> None:
         """Run a small file operation on the lane's writer thread. It must not raise."""
-        self._lanes[lane].log.writer.run_soon(errand)
+        self._lanes[lane].log.writer.run_soon(task)
 
     def _anchor(self) -> None:
         """Anchor this boot once the clock is synchronised, so that its earlier records can be dated."""
@@ -411,7 +413,7 @@ class Journal:
     def commit(self) -> bool:
         """Perform the file I/O now, and return whether everything is durable. Only for `Writing.CALLER`."""
         if self._writing is not Writing.CALLER:
-            raise InvariantError("the journal's own threads commit")
+            raise InvariantError("commit() requires caller mode: the journal's writer threads do the commits")
         # each must commit
         is_durable = all([lane.log.writer.step() for lane in self._each_lane])  # noqa: C419
         self._jobs.step()
@@ -483,8 +485,9 @@ def _messages(recovery: LaneRecovery) -> list[str]:
     name = recovery.priority.name.lower()
     messages = [f"lane {name}: {cut}" for cut in recovery.cuts]
     messages += [
-        f"lane {name}: {hole.segment} at byte {hole.offset}: a hole of {hole.length} bytes in the last "
-        f"write, which the power cut: records after {hole.after} and before {hole.before}, promised to nobody"
+        f"lane {name}: {hole.segment} at byte {hole.offset}: a power failure left a hole of {hole.length} "
+        f"bytes in the last write: records after {hole.after} and before {hole.before} had not been "
+        "confirmed as durable"
         for hole in recovery.holes
     ]
     messages += [f"lane {name}: quarantined: {damage}" for damage in recovery.damage]
@@ -493,6 +496,6 @@ def _messages(recovery: LaneRecovery) -> list[str]:
         messages.append(f"lane {name}: {recovery.unknown}")
     if recovery.is_cursors_lost:
         messages.append(
-            f"lane {name}: no saved cursor is readable: everything there is will be delivered again"
+            f"lane {name}: no saved cursor is readable: all stored records will be delivered again"
         )
     return messages

@@ -482,10 +482,10 @@ class Lane:
         """Return the record counts of the active segment, by stream."""
         return self._counts - self._counts_at_segment
 
-    def _once_durable(self, errand: Callable[[], None]) -> None:
+    def _once_durable(self, task: Callable[[], None]) -> None:
         """Run a callback on the writer thread once everything appended so far is on disk."""
         if self._newest is not None:
-            self._newest.on_commit(partial(self.log.writer.run_soon, errand))
+            self._newest.on_commit(partial(self.log.writer.run_soon, task))
 
     def _waiting(self) -> tuple[Waiting, ...]:
         """Return each cursor's state with the number of records that it has yet to deliver."""

@@ -66,7 +66,7 @@ class LaneInventory:
             data = self._all.read()
             inventory = None if data is None else msgspec.msgpack.decode(data, type=Inventory)
         except (StorageError, msgspec.DecodeError) as error:
-            return f"{error}: whether a file of the journal is missing is not known"
+            return f"{error}: missing journal files cannot be detected"
         if inventory is None or inventory.epoch != epoch:
             return None
         slot = self._newest.read()
@@ -172,7 +172,7 @@ class LaneInventory:
         if len(body) > BODY_BYTES_MAX:  # thousands of rules: omit the cursors, which are also in the log
             body = _encode(msgspec.structs.replace(newest, cursors=()))
         if len(body) > BODY_BYTES_MAX:
-            self._failed(f"{self._newest_path}: more rules than it has room for")
+            self._failed(f"{self._newest_path}: too many rules to fit in the file")
             return
         try:
             self._newest.write(body, is_synced=is_synced)
@@ -198,7 +198,7 @@ class LaneInventory:
         if not self._has_failed:
             self._has_failed = True
             _log.warning(
-                "the list of the journal's files cannot be written: a file that gets lost may not be missed",
+                "cannot write the journal's file inventory: a missing file may go undetected",
                 extra={"reason": reason},
             )
 

@@ -209,7 +209,7 @@ class LaneScan:
         try:
             batch = codec.decode_batch(entry, layout)
         except (msgspec.DecodeError, ValueError) as error:
-            self._unreadable(entry, part, f"it cannot be decoded: {error}")
+            self._unreadable(entry, part, f"cannot decode the record: {error}")
             return None
         if batch.time_quality and self._lane.boots is not None:
             self._lane.boots.date(batch)

@@ -134,7 +134,7 @@ class LaneThinning:
             self._wait_for_room()
             return
         self._useless.update(segment.name for segment in sources)
-        _log.error("a backlog cannot be made thinner", extra={**self._facts(), "reason": str(error)})
+        _log.error("cannot thin the backlog", extra={**self._facts(), "reason": str(error)})
 
     def _facts(self) -> dict[str, str]:
         return {"lane": self._lane.priority.name.lower()}
@@ -155,4 +155,4 @@ class LaneThinning:
         self._has_nothing = True
         if not self._is_short:
             self._is_short = True
-            _log.warning("no room on the disk to make a backlog thinner beside itself", extra=self._facts())
+            _log.warning("not enough disk space to write a thinned copy of the backlog", extra=self._facts())

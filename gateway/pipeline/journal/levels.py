@@ -12,40 +12,40 @@ from gateway.pipeline.journal.stats import JournalStats
 WAITING: Final = Bound(
     noun="journal_waiting",
     unit="bytes",
-    what="accepted values that are not on disk yet",
-    beyond="reading pauses",
+    what="accepted values that have not been written to disk yet",
+    beyond="polling pauses",
     lost="",
     labels=("lane",),
 )
 BACKLOG: Final = Bound(
     noun="journal_backlog",
     unit="bytes",
-    what="values on disk that are not acknowledged, for each rule (`buffer: max`)",
-    beyond="`drop_oldest`: the oldest are dropped; `block`: reading pauses",
+    what="unacknowledged values on disk, per rule (`buffer: max`)",
+    beyond="`drop_oldest`: the oldest values are dropped; `block`: polling pauses",
     lost_unit="records",
     labels=("lane", "rule"),
 )
 RANGES: Final = Bound(
     noun="journal_acknowledged",
     unit="ranges",
-    what="ranges that were acknowledged out of order, of the rule with the most",
-    beyond="the highest is forgotten and delivered again",
+    what="ranges acknowledged out of order, for the rule that has the most",
+    beyond="the highest range is discarded and its records are delivered again",
     lost="forgotten",
     labels=("lane",),
 )
 QUARANTINE: Final = Bound(
     noun="journal_quarantine_listed",
     unit="ranges",
-    what="listed places of damage",
-    beyond="further ones are only counted",
+    what="corrupt journal ranges that are listed in the status",
+    beyond="further ranges are only counted",
     lost="unlisted",
     holds=("journal.Journal._quarantined",),
 )
 LAYOUTS: Final = Bound(
     noun="journal_layouts",
     unit="layouts",
-    what="descriptions of former tags that are in memory",
-    beyond="the oldest is read again when it is needed",
+    what="cached layouts of tags that are no longer configured",
+    beyond="the oldest is evicted and reloaded when needed",
     lost="forgotten",
     holds=("codec.Layouts._reconstructed",),
 )
@@ -53,8 +53,8 @@ LAYOUTS: Final = Bound(
 FOOTERS: Final = Bound(
     noun="journal_footers",
     unit="segments",
-    what="segments of the journal whose index is in memory",
-    beyond="the oldest is read again when it is needed",
+    what="journal segments whose index is cached in memory",
+    beyond="the oldest is evicted and reloaded when needed",
     lost="forgotten",
     labels=("lane",),
     holds=("lane_index.LaneIndex._decoded",),

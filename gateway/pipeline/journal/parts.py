@@ -144,14 +144,14 @@ def _touches(chunk: Chunk, from_ns: int, to_ns: int) -> bool:
     return chunk.high_ns >= from_ns and chunk.low_ns < to_ns
 
 
-def _grouped(segments: Known, is_wanted: Callable[[Chunk], bool], after: Position) -> Iterator[Part]:
+def _grouped(segments: Known, include_chunk: Callable[[Chunk], bool], after: Position) -> Iterator[Part]:
     for number, (segment, segment_index) in enumerate(segments):
         following = next((more.chunks[0].after for _, more in segments[number + 1 :] if more.chunks), None)
         chunks = segment_index.chunks
         start: int | None = None
         for chunk_no, chunk in enumerate(chunks):
             end = chunks[chunk_no + 1].after if chunk_no + 1 < len(chunks) else following
-            is_in = is_wanted(chunk) and (end is None or end >= after)
+            is_in = include_chunk(chunk) and (end is None or end >= after)
             if is_in and start is None:
                 start = chunk_no
             elif not is_in and start is not None:

@@ -245,7 +245,7 @@ class Reader:
         try:
             batch = codec.decode_batch(entry, layout)
         except (msgspec.DecodeError, ValueError) as error:
-            self._quarantine(entry, segment, f"it cannot be decoded: {error}")
+            self._quarantine(entry, segment, f"cannot decode the record: {error}")
             return None
         if batch.time_quality and self._boots is not None:
             self._boots.date(batch)
@@ -260,7 +260,7 @@ class Reader:
                 tag, name = codec.decode_stream(entry.body)
                 self._streams[tag] = name
         except (msgspec.DecodeError, ValueError) as error:
-            self._quarantine(entry, segment, f"definition cannot be decoded: {error}")
+            self._quarantine(entry, segment, f"cannot decode the definition: {error}")
 
     def _quarantine(self, entry: Entry, segment: Segment, reason: str) -> None:
         epoch, seq = entry.position

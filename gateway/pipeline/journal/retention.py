@@ -179,7 +179,8 @@ class Retention:
             self._delete(*oldest)
         if freed_bytes and not self._is_short:
             _log.warning(
-                "the disk gets full: history is deleted before its time", extra={"deleted_bytes": freed_bytes}
+                "low disk space: deleting history before its retention period ends",
+                extra={"deleted_bytes": freed_bytes},
             )
         self._is_short = bool(freed_bytes)
 

@@ -201,20 +201,20 @@ class SegmentIndexBuilder:
         span: Span,
         epoch: int,
         wall_ns: int,
-        doubt: UndatedTimes | None = None,
+        undated: UndatedTimes | None = None,
     ) -> None:
         """Index a data record at `offset` that follows position `after`, and record activity as `add_life`
         does.
 
-        Pass `doubt` if `span` is `ANY_TIME`.
+        Pass `undated` if `span` is `ANY_TIME`.
         """
         if epoch == self._epoch:
             self._last_ns = wall_ns
         else:
             self.add_life(epoch, wall_ns)
         chunk = self._open
-        if doubt is not None or (chunk is not None and chunk[4] is not None):
-            self._add_doubtful(offset, after, span, doubt)
+        if undated is not None or (chunk is not None and chunk[4] is not None):
+            self._add_doubtful(offset, after, span, undated)
         elif chunk is None:
             self._open = (offset, after, *span, None)
         elif offset - chunk[0] < CHUNK_BYTES:

@@ -233,7 +233,7 @@ def thin(filesystem: FileSystem, task: Task, *, is_stopping: Callable[[], bool] 
             yield pair
         # a value seen by only one pass would be lost silently
         if damage_list is second_damage and second_damage != damage:
-            raise OSError(errno.EIO, f"{task.sources[0].path}: reads differently each time")
+            raise OSError(errno.EIO, f"{task.sources[0].path}: two reads of the file returned different data")
 
     thinner.look(entries(damage))
     segment = rewrite(

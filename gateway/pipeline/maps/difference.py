@@ -97,7 +97,7 @@ def compare(expected: Any, actual: Any, path: str) -> Iterator[tuple[str, str, s
 def sides(error: ValueError) -> tuple[str, str]:
     """Return the expected and actual parts of a "found X, expected Y" error."""
     actual, expected = found_and_expected(error)
-    return expected or "a case that fits", actual
+    return expected or "a valid test case", actual
 
 
 def text_of(value: Any) -> str:

@@ -40,27 +40,27 @@ def run_site_cases(directory: Path, files: Iterable[Path], on_results: Callable[
     """
     paths = list(files) or case_files(directory)
     if not paths:
-        raise ConfigError(f"{directory}: found no cases, expected them in {directory / 'cases'}/*.yaml")
-    stage = Rehearsal(compile_site(load(directory / MAIN_FILE, kinds())))
+        raise ConfigError(f"{directory}: found no test cases, expected them in {directory / 'cases'}/*.yaml")
+    dry_run = Rehearsal(compile_site(load(directory / MAIN_FILE, kinds())))
     covered: set[int] = set()
     for path in paths:
         cases = load_cases(path).cases
         failed = [
             FailedCase(case.name, position, differences)
             for case, position in cases
-            if (differences := tuple(_run(stage, case, covered)))
+            if (differences := tuple(_run(dry_run, case, covered)))
         ]
         on_results(CaseResults(str(path), len(cases), tuple(failed)))
-    return _coverage(stage.compiled, covered)
+    return _coverage(dry_run.compiled, covered)
 
 
-def _run(stage: Rehearsal, case: SiteCase, covered: set[int]) -> Iterator[Difference]:
+def _run(dry_run: Rehearsal, case: SiteCase, covered: set[int]) -> Iterator[Difference]:
     """Run a test case and yield its differences. The `id` of each rule it covers is added to `covered`."""
     if case.message is not None:
-        yield from _run_message(stage, case, case.message, covered)
+        yield from _run_message(dry_run, case, case.message, covered)
         return
     try:
-        played = stage.played(case.given)
+        played = dry_run.played(case.given)
     except ValueError as error:
         yield Difference("given", *sides(error))
         return
@@ -69,7 +69,7 @@ def _run(stage: Rehearsal, case: SiteCase, covered: set[int]) -> Iterator[Differ
     if case.expect is not None:
         yield from compared(case.expect, map(_found, messages))
     if case.written:
-        rules = stage.compiled.site.bridge
+        rules = dry_run.compiled.site.bridge
         covered |= {
             id(rule) for rule in rules for point in rule.points if point.target.name in played.written
         }
@@ -106,14 +106,14 @@ def _as_text(payload: bytes) -> str:
 
 
 def _run_message(
-    stage: Rehearsal, case: SiteCase, message: MessageOf, covered: set[int]
+    dry_run: Rehearsal, case: SiteCase, message: MessageOf, covered: set[int]
 ) -> Iterator[Difference]:
-    rules = [rule for rule in stage.compiled.site.commands if case.uplink in {None, rule.uplink}]
+    rules = [rule for rule in dry_run.compiled.site.commands if case.uplink in {None, rule.uplink}]
     covered |= {id(rule) for rule in rules}
     reason = ""
     for payload in _payloads(message.payload, rules):
         try:
-            write = stage.written(case.uplink, message.topic, payload)
+            write = dry_run.written(case.uplink, message.topic, payload)
         except ValueError as error:
             reason = reason or str(error)
             continue
@@ -154,10 +154,10 @@ def _coverage(compiled: Compiled, covered: set[int]) -> str:
     ]
     missing = [name for name, rule in rules if id(rule) not in covered]
     if not missing:
-        return f"all {len(rules)} rules in them"
+        return f"all {len(rules)} rules covered"
     more = " …" if len(missing) > _RULES_NAMED_MAX else ""
     named = ", ".join(missing[:_RULES_NAMED_MAX])
-    return f"{len(rules) - len(missing)} of {len(rules)} rules in them; not {named}{more}"
+    return f"{len(rules) - len(missing)} of {len(rules)} rules covered; not covered: {named}{more}"
 
 
 def _frames(frames: Iterable[bytes]) -> str:

@@ -40,12 +40,12 @@ def try_map(map_file: MapFile) -> Trial:
     table = kinds()
     if driver not in table.drivers:
         raise ConfigError(
-            f"{map_file.place}: found a map for {driver}, expected one for a driver that is there"
+            f"{map_file.place}: found a map for {driver}, expected a map for an installed driver"
         )
     cases = driver_plugin(driver).cases()
     if cases is None:
         raise ConfigError(
-            f"{map_file.place}: found a map for {driver}, whose maps cannot be tried yet, expected none"
+            f"{map_file.place}: found a map for {driver}, expected a map for a driver that supports map tests"
         )
     keys = {**cases.DEVICE}
     if isinstance(cases, AddressingCases):
@@ -69,34 +69,41 @@ def try_map(map_file: MapFile) -> Trial:
     return Trial(map_file, spec, parts, cases, by)
 
 
-def run_cases(trial: Trial) -> list[CaseFault]:
+def run_cases(compiled_map: Trial) -> list[CaseFault]:
     """Run a map's test cases and return the failures."""
-    return [failure for case, position in trial.map.cases for failure in _run(trial, case, position)]
+    return [
+        failure for case, position in compiled_map.map.cases for failure in _run(compiled_map, case, position)
+    ]
 
 
-def untested(trial: Trial) -> list[str]:
+def untested(compiled_map: Trial) -> list[str]:
     """Return the tags that no test case checks, and the writable tags that none writes."""
-    read = {tag for case, _ in trial.map.cases for tag in case.expect}
-    written = {case.command.tag for case, _ in trial.map.cases if case.command is not None}
-    tags = trial.device.tags.items()
+    read = {tag for case, _ in compiled_map.map.cases for tag in case.expect}
+    written = {case.command.tag for case, _ in compiled_map.map.cases if case.command is not None}
+    tags = compiled_map.device.tags.items()
     return [name for name, tag in tags if name not in read or (tag.point.writable and name not in written)]
 
 
-def _run(trial: Trial, case: Case, position: FilePosition) -> Iterable[CaseFault]:
+def _run(compiled_map: Trial, case: Case, position: FilePosition) -> Iterable[CaseFault]:
     try:
         if case.command is not None:
-            yield from _run_command(trial, case, position)
+            yield from _run_command(compiled_map, case, position)
             return
-        readings = seen(trial.by, trial.cases.read_case(trial.parts, case.given))
+        readings = seen(compiled_map.by, compiled_map.cases.read_case(compiled_map.parts, case.given))
     except ValueError as error:
         yield CaseFault(position, case.name, *_facts(error))
         return
     for tag, expected in case.expect.items():
         assert isinstance(expected, Expected)
-        if tag not in trial.device.tags:
-            yield CaseFault(position, case.name, f"no tag {tag} in the map", "a tag of it")
+        if tag not in compiled_map.device.tags:
+            yield CaseFault(position, case.name, f"no tag {tag} in the map", "a tag that the map defines")
         elif tag not in readings:
-            yield CaseFault(position, case.name, f"{tag} without all that it is made of", "it in 'given'")
+            yield CaseFault(
+                position,
+                case.name,
+                f"{tag} with some of its input data missing",
+                "all of its input data in 'given'",
+            )
         else:
             value, quality = readings[tag]
             if not is_equal(value, expected.value) or describe(quality) != expected.quality:
@@ -104,26 +111,26 @@ def _run(trial: Trial, case: Case, position: FilePosition) -> Iterable[CaseFault
                 yield CaseFault(position, case.name, actual, f"{expected.value!r}, {expected.quality}")
 
 
-def _run_command(trial: Trial, case: Case, position: FilePosition) -> Iterable[CaseFault]:
+def _run_command(compiled_map: Trial, case: Case, position: FilePosition) -> Iterable[CaseFault]:
     assert case.command is not None
     tag, value = case.command.tag, case.command.value
-    write = trial.by.expressions.writes.get(f"{DEVICE}/{tag}")
+    write = compiled_map.by.expressions.writes.get(f"{DEVICE}/{tag}")
     try:
         raw_value = value if write is None else write(value)
-        sent = trial.cases.write_case(trial.parts, tag, raw_value, case.given)
+        sent = compiled_map.cases.write_case(compiled_map.parts, tag, raw_value, case.given)
     except ValueError as error:
         if case.refused is None or case.refused not in str(error):
-            yield CaseFault(position, case.name, f"a refusal: {error}", case.refused or _listed(case.sent))
+            yield CaseFault(position, case.name, f"a rejection: {error}", case.refused or _listed(case.sent))
         return
     if case.refused is not None:
-        yield CaseFault(position, case.name, _listed(sent), f"a refusal: {case.refused}")
+        yield CaseFault(position, case.name, _listed(sent), f"a rejection: {case.refused}")
     elif tuple(case.sent) != sent:
         yield CaseFault(position, case.name, _listed(sent), _listed(case.sent))
 
 
 def _facts(error: ValueError) -> tuple[str, str]:
     actual, expected = found_and_expected(error)
-    return actual, expected or "a case that fits the map"
+    return actual, expected or "a test case that is valid for the map"
 
 
 def _listed(frames: Iterable[bytes]) -> str:

@@ -87,7 +87,7 @@ def bridge_lines(site: Site, plan: BridgePlan) -> list[str]:
         for layout, columns in stream.columns.items():
             every_ns = max(scans[layout.scan].every_ns if layout.scan in scans else 0, stream.policy.min_ns)
             per_s += len(columns) * 1e9 / every_ns if every_ns else float("inf")
-        most = f"at most {per_s:.3g} commands/s" if per_s < float("inf") else "a command for each change"
+        most = f"at most {per_s:.3g} commands/s" if per_s < float("inf") else "one command per change"
         lines.append(f"bridge {bridge_name(rule)}: {len(rule.points)} points, {most}")
     return lines
 
@@ -122,8 +122,8 @@ def _inverse(
         except ExpressionError:  # uses other tags, or is invalid (reported when it is compiled)
             convert = None
     if convert is None:
-        expected = "no write, or a chain of + - * / with numbers, which can"
-        actual = f"write for {model.expr!r}, which cannot be reversed"
+        expected = "no write, or an invertible expression (a chain of + - * / with numbers)"
+        actual = f"write for {model.expr!r}, which cannot be inverted"
         problems.append(Problem((*point.path, "write"), actual, expected))
         return None
     return InverseMapping(device, tag, convert)
@@ -148,8 +148,8 @@ def _circles(site: Site, virtual: VirtualPlan) -> list[Problem]:
                 if cycle is None:
                     continue
                 reported.update(cycle)
-                actual = f"a circle: {' → '.join(_named(site, [point.source.name, *cycle]))}"
-                expected = "no value that comes back to where it started"
+                actual = f"a cycle: {' → '.join(_named(site, [point.source.name, *cycle]))}"
+                expected = "no value that is bridged back to its source"
                 problems.append(Problem((*rule.path, key), actual, expected))
     return problems
 

@@ -29,8 +29,8 @@ class CertificateExpiry(msgspec.Struct, frozen=True):
         """Return the expiry warning message."""
         day = f"{self.end:%Y-%m-%d}"
         if self.end <= now:
-            return f"{self.where}: the certificate {self.path} ran out on {day}"
-        return f"{self.where}: the certificate {self.path} runs out in {(self.end - now).days} days, on {day}"
+            return f"{self.where}: the certificate {self.path} expired on {day}"
+        return f"{self.where}: the certificate {self.path} expires in {(self.end - now).days} days, on {day}"
 
 
 def ending_soon(site: Site, now: datetime.datetime) -> list[CertificateExpiry]:

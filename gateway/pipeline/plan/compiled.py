@@ -136,7 +136,9 @@ def compile_site(
             parts = client_of(spec.driver)(spec, site.devices_of(name), site.scans)
         except PluginFault as error:  # stop here: without its layouts, later errors would be noise
             problem = Problem(
-                (*spec.path, "driver"), f"driver '{spec.driver}': {error}", "one that can plan this link"
+                (*spec.path, "driver"),
+                f"driver '{spec.driver}': {error}",
+                "a driver that can compile this link",
             )
             raise ConfigErrors(site.located([problem])) from error
         problems.extend(parts.problems)
@@ -181,7 +183,9 @@ def compile_site(
     plans = planners.plans(PlanInput(site=site, layouts=layouts, notes=notes, links=parts_of_links))
     if planners.failures:
         for line in site.located(planners.failures):
-            _log.warning("a part of the configuration does not run", extra={"reason": line})
+            _log.warning(
+                "part of the configuration failed to compile and is disabled", extra={"reason": line}
+            )
         site = planners.remaining_site()
         files = _digests(site)
     return Compiled(

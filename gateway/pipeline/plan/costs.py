@@ -64,7 +64,7 @@ class LinkCost(msgspec.Struct, frozen=True):
     def remedy(self) -> str:
         """Advice on how to speed up this kind of link."""
         is_line = any(cost.wire_ns for cost in self.classes)
-        return "raise the baud rate" if is_line else "allow more in flight"
+        return "raise the baud rate" if is_line else "allow more requests in flight"
 
     @property
     def utilisation(self) -> float:
@@ -93,12 +93,12 @@ def report_lines(compiled: Compiled) -> list[str]:
     ]
 
 
-def _link_cost(parts: PolledLink, answer_ns: int) -> LinkCost:
+def _link_cost(parts: PolledLink, response_ns: int) -> LinkCost:
     return LinkCost(
         name=parts.link.name,
         peer=parts.link.model.peer(),
         in_flight=parts.in_flight_max,
-        answer_ns=answer_ns,
+        answer_ns=response_ns,
         classes=tuple(
             ClassCost(
                 name=cost.name,

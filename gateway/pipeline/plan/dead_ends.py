@@ -16,8 +16,8 @@ def dead_ends(compiled: Compiled) -> Iterator[Problem]:
     used.update(*(section.uplinks for section in site.feature_sections.values()))
     for name, uplink in site.uplinks.items():
         if name not in used and not uplink.model.makes_documents:
-            actual = f"uplink {name} without a publish rule, so no value is sent to it"
-            yield Problem(uplink.path, actual, f"publish: with a rule that has uplink: {name}")
+            actual = f"uplink {name} without a publish rule, so no values are sent to it"
+            yield Problem(uplink.path, actual, f"a rule under publish: with uplink: {name}")
     planners = Planners(site)
     yield from planners.warnings(compiled.plans)
     yield from dict.fromkeys([*compiled.failures, *planners.failures])

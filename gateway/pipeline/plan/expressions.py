@@ -65,8 +65,10 @@ def _source(spec: TagSpec, problems: list[Problem]) -> str | None:
     if convert is None:
         return spec.model.expr
     if spec.model.value_type() not in {ValueType.INT, ValueType.FLOAT}:
-        actual = f"convert of a {spec.model.value_type().value}"
-        problems.append(Problem((*spec.path, "convert"), actual, "no convert, as only numbers have units"))
+        actual = f"convert on a tag of type {spec.model.value_type().value}"
+        problems.append(
+            Problem((*spec.path, "convert"), actual, "no convert, because only numbers have units")
+        )
         return None
     try:
         return conversion(convert.source, convert.to)
@@ -78,23 +80,37 @@ def _source(spec: TagSpec, problems: list[Problem]) -> str | None:
 def _compile_tag(spec: TagSpec, source: str, expressions: Expressions) -> None:
     raw_type, result_type = spec.model.value_type(), spec.point.type
     if raw_type not in KIND_OF:
-        expressions.problems.append(Problem((*spec.path, "expr"), f"expr of {raw_type.value}", "no expr"))
+        expressions.problems.append(
+            Problem((*spec.path, "expr"), f"expr on a tag of type {raw_type.value}", "no expr")
+        )
         return
     try:
         expression = _compiled(source, KIND_OF[raw_type])
     except ExpressionError as error:
-        more = "; other tags in a tag without an address" if error.found.startswith("the name ") else ""
+        more = (
+            "; only a tag without an address can refer to other tags"
+            if error.found.startswith("the name ")
+            else ""
+        )
         expressions.problems.append(Problem((*spec.path, "expr"), error.found, error.expected + more))
         return
     if not _gives(expression.kind, result_type):
-        actual = f"an expression that gives {expression.kind.value}"
+        actual = f"an expression that returns {expression.kind.value}"
         expressions.problems.append(
-            Problem((*spec.path, "expr"), actual, f"{KIND_OF[result_type].value}, or another result:")
+            Problem(
+                (*spec.path, "expr"),
+                actual,
+                f"{KIND_OF[result_type].value}, or a different type under result:",
+            )
         )
         return
     if "value" not in expression.names:
         expressions.problems.append(
-            Problem((*spec.path, "expr"), "an expression without value", "value in it")
+            Problem(
+                (*spec.path, "expr"),
+                "an expression that does not use 'value'",
+                "an expression that uses 'value'",
+            )
         )
         return
     beyond = spec.model.out_of_range
@@ -109,8 +125,8 @@ def _compile_tag(spec: TagSpec, source: str, expressions: Expressions) -> None:
         return
     inverse = invert(expression, into=raw_type)
     if inverse is None:
-        actual = f"write for {source!r}, which cannot be reversed"
-        expected = "expr: under write, which says what the device is given for a value"
+        actual = f"write for {source!r}, which cannot be inverted"
+        expected = "expr: under write, to convert a written value to the device's value"
         expressions.problems.append(Problem((*spec.path, "write"), actual, expected))
         return
     expressions.writes[spec.point.name] = inverse
@@ -123,10 +139,10 @@ def _compile_write(spec: TagSpec, source: str, raw_type: ValueType, expressions:
         expressions.problems.append(Problem((*spec.path, "write", "expr"), error.found, error.expected))
         return
     if not _gives(expression.kind, raw_type) or expression.names != ("value",):
-        actual = f"an expression that gives {expression.kind.value}"
+        actual = f"an expression that returns {expression.kind.value}"
         if expression.names != ("value",):
-            actual = "an expression without value"
-        expected = f"{KIND_OF[raw_type].value}, made from value, for the device"
+            actual = "an expression that does not use 'value'"
+        expected = f"an expression that converts 'value' to {KIND_OF[raw_type].value} for the device"
         expressions.problems.append(Problem((*spec.path, "write", "expr"), actual, expected))
         return
     call, is_float = expression.call, raw_type is ValueType.FLOAT

@@ -46,10 +46,13 @@ def history_lines(compiled: Compiled) -> list[str]:
     history, cost = compiled.site.journal.history, history_cost(compiled)
     if history is None or cost is None:
         return []
-    history_only_text = f"{cost.own} for history alone, at most {cost.own_per_s:.1f} values/s more"
+    history_only_text = f"{cost.own} for history only, at most {cost.own_per_s:.1f} additional values/s"
     coverage = f"{cost.published + cost.own} of {cost.points} points"
-    retention = f"kept {duration_text(history.keep_ns)} of running time within {size(history.max_bytes)}"
+    retention = (
+        f"retained for {duration_text(history.keep_ns)} of running time, up to {size(history.max_bytes)}"
+    )
     return [
         f"history: {coverage}, {retention}",
-        f"         {cost.published} as published, {history_only_text if cost.own else 'none twice'}",
+        f"         {cost.published} recorded by publish "
+        f"rules, {history_only_text if cost.own else 'none for history only'}",
     ]

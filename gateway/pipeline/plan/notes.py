@@ -14,8 +14,8 @@ def note_layouts(site: Site, previous: Iterable[Layout]) -> Iterator[Layout]:
     """Yield the layouts for notes and events, reusing unchanged ones from `previous`."""
     before = {layout.points: layout for layout in previous}
     points_by_device: dict[str, list[Point]] = {}
-    for note in noted_of(site.expose):
-        points_by_device.setdefault(note.point.device, []).append(note.point)
+    for server_note in noted_of(site.expose):
+        points_by_device.setdefault(server_note.point.device, []).append(server_note.point)
     for device, points in points_by_device.items():
         yield before.get(tuple(points)) or Layout(device=device, scan="", points=points)
     for link in site.links.values():

@@ -32,11 +32,11 @@ def _weak_links(site: Site) -> Iterator[Problem]:
 def open_doors(site: Site) -> Iterator[Problem]:
     """Yield a warning for each setting that lets an unauthorised party read, write, join or eavesdrop."""
     if not is_local(site.http.host):
-        actual = f"the HTTP service on {site.http}, where anybody reads values and status"
-        yield Problem(("http", "listen"), actual, "127.0.0.1, or a firewall that says who may come")
+        actual = f"the HTTP service on {site.http}, where anyone can read values and status"
+        yield Problem(("http", "listen"), actual, "127.0.0.1, or a firewall that restricts access")
         if site.callers:
-            actual = f"commands over HTTP on {site.http} without encryption: tokens can be read on the way"
-            yield Problem(("http", "commands"), actual, "127.0.0.1, behind a proxy with TLS")
+            actual = f"commands over unencrypted HTTP on {site.http}: tokens can be intercepted"
+            yield Problem(("http", "commands"), actual, "127.0.0.1, behind a TLS proxy")
     yield from _weak_links(site)
     written = {rule.link for rule in site.expose if any(point.model.write for point in rule.points)}
     for name, link in site.links.items():
@@ -44,7 +44,7 @@ def open_doors(site: Site) -> Iterator[Problem]:
             continue
         address = link.model.open_to_anybody()
         if address is not None and not is_local(address.host):
-            actual = f"a server on {address} that anybody may write to"
+            actual = f"a server on {address} that accepts writes from any client"
             yield Problem((*link.path, "listen"), actual, f"{link.model.guard}, or no write: under expose")
     for uplink in site.uplinks.values():
         for problem in uplink.model.listeners_problems(is_local):

@@ -90,7 +90,7 @@ class Planners:
         """Return the features' columns for the signal list. A failure is logged."""
         columns: dict[str, Mapping[str, str]] = {}
         for feature, planner in self._planners.values():
-            with _guarded(feature, lambda reason: _log.warning("columns are left out: %s", reason)):
+            with _guarded(feature, lambda reason: _log.warning("signal list columns omitted: %s", reason)):
                 columns |= planner.columns(self._site) if planner.columns else {}
         return columns
 
@@ -116,12 +116,12 @@ def _guarded(feature: InstalledFeature, on_failure: Callable[[str], None]) -> It
     except Exception as error:
         if is_shipped(feature):
             raise
-        _log.debug("a feature's planner fails", extra={"feature": feature.name}, exc_info=True)
+        _log.debug("feature planner failed", extra={"feature": feature.name}, exc_info=True)
         on_failure(failure_of(feature, error))
 
 
 def _failure(reason: str, missing: str) -> Problem:
-    return Problem((), f"that {reason}", f"a feature that works: {missing} left out")
+    return Problem((), f"that {reason}", f"a working feature: {missing} omitted")
 
 
 def _planner_of(feature: InstalledFeature) -> Planner:

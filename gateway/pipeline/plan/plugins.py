@@ -41,7 +41,7 @@ def driver_plugin(kind: str) -> DriverPlugin:
         origin = f"folder {_folders()[kind]}"
         return _checked(origin, lambda: import_module(f"drivers.{kind}.plugin").PLUGIN)
     if package is None:
-        raise PluginFault(f"there is no folder drivers/{kind}, and no package that brings it")
+        raise PluginFault(f"there is no folder drivers/{kind}, and no installed package provides it")
     return _checked(package_name(package), package.load)
 
 
@@ -130,9 +130,11 @@ def _guarded(compile_link: CompileLink, origin: str) -> CompileLink:
         try:
             parts = compile_link(link, devices, scans)
         except Exception as error:
-            raise PluginFault(f"{origin} fails: {type(error).__name__}: {error}") from error
+            raise PluginFault(f"{origin} failed: {type(error).__name__}: {error}") from error
         if not isinstance(parts, CompiledLink):
-            raise PluginFault(f"{origin} gives {type(parts).__name__}, which lacks a part of CompiledLink")
+            raise PluginFault(
+                f"{origin} returned {type(parts).__name__}, which does not fully implement CompiledLink"
+            )
         return parts
 
     return compiled
@@ -183,7 +185,7 @@ def plugin_faults() -> Iterator[str]:
     for kind, package in _packaged().items():
         if kind in _folders():
             origin = package_name(package)
-            yield f"driver {kind} of {origin} is not used: the gateway has its own driver {kind}"
+            yield f"driver {kind} from {origin} is ignored: the gateway has a built-in driver {kind}"
         elif reason := driver_fault(kind):
             yield f"driver {kind} cannot be used: {reason}"
 

@@ -231,12 +231,15 @@ class Rehearsal:
         module = driver_plugin(spec.driver).cases()
         if module is None:
             raise ValueError(
-                f"found bytes for {device}, expected {device}/TAG: VALUE, as for all {spec.driver}"
+                f"found bytes for {device}, expected {device}/TAG: VALUE, because the {spec.driver} driver "
+                "cannot decode bytes in test cases"
             )
         readings = module.read_case(self._alone(device), raw_data)
         if not readings:
             listed = ", ".join(map(str, raw_data))
-            raise ValueError(f"found {listed} alone, expected all that a tag of {device} is made of")
+            raise ValueError(
+                f"found only {listed}, expected all the data needed for at least one tag of {device}"
+            )
         return dict(readings)
 
     def _alone(self, device: str) -> CompiledLink:
@@ -258,7 +261,7 @@ class Rehearsal:
         Raises ValueError with the reason if rejected.
         """
         names = [uplink] if uplink is not None else list(self.compiled.site.uplinks)
-        rejection = "no `commands` rule takes this topic"
+        rejection = "no `commands` rule matches this topic"
         for name in names:
             _rule, command = self._dispatcher.understood(name, topic, payload)
             if isinstance(command, ParsedCommand):
@@ -293,7 +296,7 @@ def _batch(layout: Layout, column: Sequence[tuple[Value, Quality]], now_ns: int)
 
 
 async def _never(call: Callable[[], None]) -> None:
-    raise InvariantError(f"a rehearsal would do {call!r}")
+    raise InvariantError(f"a dry run must not execute {call!r}")
 
 
 def _nothing() -> None:

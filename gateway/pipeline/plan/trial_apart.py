@@ -38,7 +38,7 @@ async def try_out_apart(path: Path, instead: Mapping[Path, bytes | None], *, sta
         lines = child.stderr.decode(errors="replace").strip().splitlines() or [
             f"exit code {child.returncode}"
         ]
-        return TrialResult(errors=(f"the configuration cannot be checked: {lines[-1]}",))
+        return TrialResult(errors=(f"cannot check the configuration: {lines[-1]}",))
     return msgspec.msgpack.decode(child.stdout, type=TrialResult)
 
 
@@ -52,7 +52,8 @@ def _running(path: Path, state: Path) -> RunningSite | None:
     except ConfigErrors:
         return None
     links = {
-        name: Link(site.links[name], fingerprint(site, name), parts, None)  # type: ignore[arg-type]  # no driver is created
+        # no driver is created
+        name: Link(site.links[name], fingerprint(site, name), parts, None)  # type: ignore[arg-type]
         for name, parts in compiled.links.items()
     }
     return RunningSite(compiled=compiled, site=site, links=links, layouts=compiled.own_layouts)

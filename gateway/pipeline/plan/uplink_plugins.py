@@ -68,11 +68,11 @@ def compile_uplink(site: Site, spec: UplinkSpec) -> CompiledUplink:
         compiled: object = compiler(site, spec)
         if isinstance(compiled, CompiledUplink):
             return compiled
-        failure = f"gives {type(compiled).__name__}, which lacks a part of CompiledUplink"
+        failure = f"returned {type(compiled).__name__}, which does not fully implement CompiledUplink"
     except Exception as error:  # noqa: BLE001 - third-party code; the error is reported with its location
-        failure = f"fails: {type(error).__name__}: {error}"
-    found_fault = f"kind '{spec.kind}': {_where(spec.kind)} {failure}"
-    return _Failed(Problem((*spec.path, "kind"), found_fault, "one that can plan this uplink"))
+        failure = f"failed: {type(error).__name__}: {error}"
+    actual = f"kind '{spec.kind}': {_where(spec.kind)} {failure}"
+    return _Failed(Problem((*spec.path, "kind"), actual, "a plug-in that can compile this uplink"))
 
 
 def uplink_faults() -> Iterator[str]:
@@ -80,7 +80,7 @@ def uplink_faults() -> Iterator[str]:
     for kind, package in _packaged().items():
         if kind in _folders():
             origin = package_name(package)
-            yield f"uplink {kind} of {origin} is not used: the gateway has its own uplink {kind}"
+            yield f"uplink {kind} from {origin} is ignored: the gateway has a built-in uplink {kind}"
         elif reason := uplink_fault(kind):
             yield f"uplink {kind} cannot be used: {reason}"
 
@@ -150,7 +150,7 @@ def _plugin(kind: str) -> UplinkPlugin:
             CONTRACT,
         )
     if package is None:
-        raise PluginFault(f"there is no folder gateway/uplink/{kind}, and no package that brings it")
+        raise PluginFault(f"there is no folder gateway/uplink/{kind}, and no installed package provides it")
     return loaded_plugin(_where(kind), package.load, UplinkPlugin, CONTRACT)
 
 

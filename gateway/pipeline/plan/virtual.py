@@ -129,7 +129,7 @@ def _compile_tag(
         )
     except ExpressionError as error:
         type_ = _type_named(error, device, site)
-        expected = error.expected if type_ is None else f"a number, a switch or a text, not {type_.value}"
+        expected = error.expected if type_ is None else f"a number, a boolean or a string, not {type_.value}"
         problems.append(Problem((*spec.path, "expr"), error.found, expected))
         return None
     conflict = _objection(model, calculation, result, site.scans)
@@ -158,22 +158,34 @@ def _objection(
     """Return (key, found, expected) for the first inconsistent setting of a calculated tag, or None."""
     kind = calculation.expression.kind
     if kind is not result and not (kind is Kind.INT and result is Kind.FLOAT):
-        return "expr", f"an expression that gives {kind.value}", f"{result.value}, or another result:"
+        return (
+            "expr",
+            f"an expression that returns {kind.value}",
+            f"{result.value}, or a different type under result:",
+        )
     if not calculation.inputs and not model.scan:
-        return "expr", "an expression without a tag", "a tag in it, or scan: that says when"
+        return (
+            "expr",
+            "an expression that uses no tags",
+            "at least one tag, or scan: to set when it is calculated",
+        )
     if model.scan and not scans[model.scan].every_ns:
         return "scan", f"{model.scan}, which is continuous", "a scan class with a period"
     sensors = _sensors(calculation, model)
     if model.tolerance is not None and (sensors is None or sensors.way != "median"):
         return (
             "tolerance",
-            "tolerance of another expression",
-            "one that is median(…) of tags, and nothing else",
+            "tolerance with an unsupported expression",
+            "an expression that is only median(…) of tags",
         )
     if model.learn is not None and _detecting(calculation) in {None, "despike"}:
-        return "learn", "learn of another expression", "one that is outlier(…), season(…) or unusual(…)"
+        return (
+            "learn",
+            "learn with an unsupported expression",
+            "an outlier(…), season(…) or unusual(…) expression",
+        )
     if "prev" in calculation.names and model.start is None:
-        return "expr", "prev without start", "start: beside it, the value to begin with"
+        return "expr", "prev without start", "start: with the initial value of prev"
     if model.start is not None and "prev" not in calculation.names:
         return "start", "start without prev in the expression", "prev, or no start"
     if model.start is not None and not _is_of(model.start, result):
@@ -224,7 +236,7 @@ def _cycle(compiled_tags: Mapping[str, _Made], names: list[str]) -> Problem:
     if len(around) > CYCLE_SHOWN_MAX:
         around = [*around[: CYCLE_SHOWN_MAX - 1], "…", around[-1]]
     actual = f"a cycle: {' needs '.join(around)}"
-    expected = "no tag that needs itself; prev is its own last value"
+    expected = "no tag that depends on itself; use prev for a tag's own last value"
     return Problem((*compiled_tags[names[first]].spec.path, "expr"), actual, expected)
 
 

@@ -357,7 +357,7 @@ def _condition(
     if kind is ValueType.BOOL:
         return ValuePosition(*location)
     actual = f"{text}, which is {kind.value}"
-    problems += [group.problem(spec, "while", actual, "what is true or false") for spec in group.alike.specs]
+    problems += [group.problem(spec, "while", actual, "a boolean condition") for spec in group.alike.specs]
     return None
 
 
@@ -373,8 +373,8 @@ def _place(
     layout, column = location
     kind = layout.points[column].type
     if kind not in _TYPES.get(function, _NUMBERS):
-        expected = "what is true or false" if function in OVER_TRUTH else "numbers"
-        hint = f"; {', '.join(OVER_TRUTH)} take switches" if kind is ValueType.BOOL else ""
+        expected = "boolean values" if function in OVER_TRUTH else "numbers"
+        hint = f"; for boolean values use {', '.join(OVER_TRUTH)}" if kind is ValueType.BOOL else ""
         found_text = f"{function} of {inside}, which is {kind.value}"
         problems.append(group.problem(spec, "expr", found_text, f"{expected}{hint}"))
         return None
@@ -408,8 +408,8 @@ def _cycles(grouped: Sequence[Grouped], needs: Mapping[str, Sequence[str]]) -> I
             while waiting:
                 name = waiting.pop()
                 if name == tag_name:
-                    actual = f"a cycle: {name} is made of itself"
-                    yield group.problem(spec, "expr", actual, "no tag that needs itself")
+                    actual = f"a cycle: {name} depends on itself"
+                    yield group.problem(spec, "expr", actual, "no tag that depends on itself")
                     break
                 if name not in seen:
                     seen.add(name)

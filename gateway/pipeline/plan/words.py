@@ -36,7 +36,7 @@ def report_words(
     if policy.on is ReportOn.SCAN:
         return "each time it is read"
     if policy.on is ReportOn.BEND:
-        line = f"where the line through its values bends by more than {deadband:g} {unit}".rstrip()
+        line = f"when its trend deviates from a straight line by more than {deadband:g} {unit}".rstrip()
         return f"{line}, and every {duration_text(policy.heartbeat_ns)}" if policy.heartbeat_ns else line
     band = f"{deadband:g}{' ' + unit if unit else ''}"
     change = f"when it changes by more than {band}" if deadband else "when it changes"
@@ -45,9 +45,9 @@ def report_words(
         return trigger
     since = "" if standing.sent_ns is None else f" {(now_ns - standing.sent_ns) / 1e9:.1f} s ago"
     if standing.is_held:
-        return f"held back: sent{since}, and at most every {duration_text(policy.min_ns)}"
+        return f"rate-limited: sent{since}, and at most every {duration_text(policy.min_ns)}"
     if (standing.last, standing.quality) == (value, quality):
-        return f"sent{since}; again {trigger}"
+        return f"sent{since}; next sent {trigger}"
     return f"not sent: within {band} of {shown(standing.last)}, sent{since or ' last'}"
 
 

@@ -31,8 +31,8 @@ ANSWER_NS_MAX: Final = 30_000_000_000  # timeout for one page
 QUESTIONS: Final = Bound(
     noun="history",
     unit="questions",
-    what="requests for past values in progress",
-    beyond="further ones get 503",
+    what="history queries in progress",
+    beyond="further queries are rejected with status 503",
     lost="refused",
 )
 COMMIT_NS_MAX: Final = 1_000_000_000  # how long a query waits for earlier values to be committed
@@ -88,20 +88,20 @@ class HistoryService(Service[JournalSection]):
         self._at_work.add(running)
         ends = {lane: self._journal.end(lane) for lane in LANES}
 
-        def begin() -> None:
+        def start_when_committed() -> None:
             """Start the query once all accepted values are committed, so that it does not return superseded
             values.
             """
             if not all(self._journal.committed(lane) >= end for lane, end in ends.items()):
                 if self._clock.monotonic_ns() - started_ns < COMMIT_NS_MAX and not running.is_given_up:
-                    asyncio.get_running_loop().call_later(COMMIT_LOOK_S, begin)
+                    asyncio.get_running_loop().call_later(COMMIT_LOOK_S, start_when_committed)
                     return
                 running.now = RunningEpoch(
                     running.now.wall_ns, 0
                 )  # commits are lagging: rely only on what is on disk
             self._start(running, query)
 
-        begin()
+        start_when_committed()
         return lambda: self._give_up(running)
 
     async def start(self, section: JournalSection) -> None:
@@ -148,7 +148,9 @@ class HistoryService(Service[JournalSection]):
             running.is_given_up = True
             self._at_work.discard(running)
             running.failed(
-                503, f"not answered within {ANSWER_NS_MAX / 1e9:g} s: ask for less time or fewer tags"
+                503,
+                f"query timed out after {ANSWER_NS_MAX / 1e9:g} s: request a shorter time range or "
+                "fewer tags",
             )
         else:
             self._next(running)
@@ -162,8 +164,8 @@ class HistoryService(Service[JournalSection]):
         elif isinstance(error, StorageError):
             running.failed(500, str(error))
         else:
-            _log.error("a question about the past failed", exc_info=error)
-            running.failed(500, "it failed; the log of the gateway has the details")
+            _log.error("history query failed", exc_info=error)
+            running.failed(500, "the query failed; see the gateway's log for details")
 
     def _give_up(self, running: _Asked) -> None:
         running.is_given_up = True

@@ -17,7 +17,10 @@ def families_of(levels: Iterable[Level]) -> Iterator[Family]:
         description, beyond = _sentence(bound.what), _sentence(bound.beyond)
         yield _family(bound.depth_name, description, bound, [(member, member.depth) for member in group])
         yield _family(
-            bound.limit_name, f"Beyond it: {beyond}", bound, [(member, member.limit) for member in group]
+            bound.limit_name,
+            f"When the limit is reached: {beyond}",
+            bound,
+            [(member, member.limit) for member in group],
         )
         if bound.lost_name:
             text = f"{_sentence(bound.lost)} at the limit"

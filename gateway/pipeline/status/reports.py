@@ -39,7 +39,7 @@ class Reports:
             return convert(driver.report(now_ns))
         except Exception as error:  # noqa: BLE001 - drivers may be third-party code; the traceback is logged
             self._log_once(spec, "report", error)
-            reason = f"its driver fails to report: {type(error).__name__}: {error}"
+            reason = f"the driver failed to report its status: {type(error).__name__}: {error}"
             return convert(LinkReport(state=LinkState.DOWN, address=spec.model.peer(), reason=reason))
 
     def levels(self, driver: Reporter, spec: LinkSpec) -> tuple[Level, ...]:
@@ -63,4 +63,4 @@ class Reports:
         if key not in self._logged:
             self._logged.add(key)
             facts = {"link": spec.name, "driver": spec.driver, "asked": method}
-            _log.error("driver fails to tell of itself", extra=facts, exc_info=error)
+            _log.error("driver failed to report its status", extra=facts, exc_info=error)

@@ -126,7 +126,9 @@ class Status:
                 f"and {len(findings) - LINE_FINDINGS_MAX} more: see `gateway status`"
             ]
         if self.refused:
-            findings.append(f"the configuration on disk is refused, the old one stays: {self.refused[0]}")
+            findings.append(
+                f"the configuration on disk was rejected, the previous one stays active: {self.refused[0]}"
+            )
         return "; ".join((summary, *findings))
 
     def status(self) -> api.Status:
@@ -156,7 +158,8 @@ class Status:
             health=_health_of(report),
             components=tuple([_shown(verdict, self.model.sampled_ns, now_ns) for verdict in report.verdicts]),
             services=others or msgspec.UNSET,
-            **{name: part_status for name, part_status in statuses.items() if name in _FIELDS},  # type: ignore[arg-type]  # each part fills its own field
+            # each part fills its own field
+            **{name: part_status for name, part_status in statuses.items() if name in _FIELDS},  # type: ignore[arg-type]
         )
 
     def points(self, since: int) -> Callable[[], api.Points]:

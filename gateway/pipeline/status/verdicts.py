@@ -145,8 +145,9 @@ class Tracker:
                 reason = ""
         if self._backlog.is_falling_behind(facts, now_ns, is_blocked=bool(waiting_for)) and not is_stalled:
             problems.append(
-                f"it falls behind: work arrives faster than it completes (pending {facts.unit}:"
-                f" {count(facts.pending)}, the oldest for {duration(facts.pending_age_ns / 1e9)})"
+                "falling behind: work arrives faster than it completes "
+                f"(pending {facts.unit}: {count(facts.pending)}, the oldest "
+                f"for {duration(facts.pending_age_ns / 1e9)})"
             )
         if facts.listener is not None and (full := self._fullness.reason(facts.listener, now_ns)):
             problems.append(full)

@@ -46,9 +46,7 @@ class Wires:
             return None
         log.watch(now_ns, for_ns)
         if for_ns:
-            _log.info(
-                "frames of a link are kept to be looked at", extra={"link": link, "for_s": for_ns / 1e9}
-            )
+            _log.info("frame capture started", extra={"link": link, "for_s": for_ns / 1e9})
         return self._view(link, log, now_ns, [], missed=0)
 
     def _view(self, link: str, log: FrameLog, now_ns: int, frames: list[Frame], *, missed: int) -> api.Frames:
