@@ -47,15 +47,15 @@ class _OrNumber(msgspec.Struct, frozen=True):
 class AlarmCondition(Model):
     """Settings that a single condition can override in its alarm."""
 
-    priority: Priority | None = Field(None, description="Default: that of the alarm.")
-    text: Text = Field("", description="Default: that of the alarm.")
+    priority: Priority | None = Field(None, description="Default: the alarm's setting.")
+    text: Text = Field("", description="Default: the alarm's setting.")
     on_delay_ns: Annotated[int, Duration(high="1d")] | None = Field(
-        None, alias="on_delay", description="Default: that of the alarm."
+        None, alias="on_delay", description="Default: the alarm's setting."
     )
     off_delay_ns: Annotated[int, Duration(high="1d")] | None = Field(
-        None, alias="off_delay", description="Default: that of the alarm."
+        None, alias="off_delay", description="Default: the alarm's setting."
     )
-    latch: bool | None = Field(None, description="Default: that of the alarm.")
+    latch: bool | None = Field(None, description="Default: the alarm's setting.")
 
 
 class AlarmLimit(AlarmCondition):
@@ -69,14 +69,14 @@ class AlarmRate(AlarmCondition):
 
     limit: float = Field(gt=0, description="Largest change, up or down, in the tag's unit.")
     over_ns: Annotated[int, Duration("1s", "1d")] = Field(
-        alias="over", description="The time in which it may change so much."
+        alias="over", description="Period over which the change is measured."
     )
 
 
 def _rate(value: object) -> object:
     if isinstance(value, dict | AlarmRate):
         return value
-    raise fault(shown(value), "{limit: NUMBER, over: 1m}: how much it may change in which time")
+    raise fault(shown(value), "{limit: NUMBER, over: 1m}: the largest change and its period")
 
 
 def _states(value: object) -> object:
@@ -101,20 +101,26 @@ class _Alarm(Model):
     silent_ns: Annotated[int, Duration("1s", "30d")] | None = Field(
         None,
         alias="silent",
-        description="An alarm if there is no value for this time: the device does not answer, or says "
-        "nothing.",
+        description="Raise an alarm if no value arrives for this long, because the device does not respond "
+        "or sends no data.",
     )
     priority: Priority = Field(
         "medium",
-        description="How soon somebody must act: low, medium, high or urgent. Lists are sorted by it.",
+        description="Urgency of the operator's response: low, medium, high or urgent. Alarm lists are "
+        "sorted by it.",
     )
-    text: Text = Field("", description="What people read. Default: made of the description and the limit.")
+    text: Text = Field(
+        "", description="Message shown to operators. Default: generated from the description and the limit."
+    )
     latch: bool = Field(
         False,
-        description="Whether the alarm stays in the list until somebody acknowledges it after it cleared.",
+        description="Whether the alarm stays in the list after it has cleared, until an operator "
+        "acknowledges it.",
     )
     group: Name | None = Field(
-        None, description="Alarms of a device with the same group show which of them came first."
+        None,
+        description="First-out group: alarms of a device in the same group show which of them was "
+        "raised first.",
     )
 
 
@@ -130,40 +136,43 @@ class TagAlarm(_Alarm):
     """The `alarm` settings of a tag."""
 
     high_high: Annotated[AlarmLimit, _OrNumber()] | None = Field(
-        None, description="An alarm above this number; or `{limit: 95, priority: urgent, text: …}`."
+        None,
+        description="Raise an alarm above this value. Long form: `{limit: 95, priority: urgent, text: …}`.",
     )
     high: Annotated[AlarmLimit, _OrNumber()] | None = Field(
-        None, description="An alarm above this number, which is lower than high_high."
+        None, description="Raise an alarm above this value, which must be lower than high_high."
     )
-    low: Annotated[AlarmLimit, _OrNumber()] | None = Field(None, description="An alarm below this number.")
+    low: Annotated[AlarmLimit, _OrNumber()] | None = Field(
+        None, description="Raise an alarm below this value."
+    )
     low_low: Annotated[AlarmLimit, _OrNumber()] | None = Field(
-        None, description="An alarm below this number, which is lower than low."
+        None, description="Raise an alarm below this value, which must be lower than low."
     )
     rate: Annotated[AlarmRate, BeforeValidator(_rate)] | None = Field(
-        None, description="An alarm if the value changes by more than this: `{limit: 5, over: 1m}`."
+        None, description="Raise an alarm if the value changes faster than this: `{limit: 5, over: 1m}`."
     )
     when: States | None = Field(
         None,
-        description="An alarm at this value, or at one of several: `true`, a number, or a name from `enum` "
-        "or `flags`.",
+        description="Raise an alarm at this value, or at any value in a list: `true`, a number, or a name "
+        "from `enum` or `flags`.",
     )
     deadband: Deadband = Field(
         0,
         validate_default=True,
         description="How far the value must return from a limit before the alarm clears: a number in the "
-        "tag's unit, or a share of `range`.",
+        "tag's unit, or a percentage of `range`.",
     )
     on_delay_ns: Annotated[int, Duration(high="1d")] = Field(
         "0s",
         validate_default=True,
         alias="on_delay",
-        description="How long the condition must hold before there is an alarm.",
+        description="How long the condition must be true before the alarm is raised.",
     )
     off_delay_ns: Annotated[int, Duration(high="1d")] = Field(
         "0s",
         validate_default=True,
         alias="off_delay",
-        description="How long the condition must be over before the alarm clears.",
+        description="How long the condition must be false before the alarm clears.",
     )
 
     def limits(self) -> Iterator[tuple[str, AlarmLimit]]:
@@ -195,15 +204,15 @@ class TagAlarm(_Alarm):
         """Validate the alarm for a tag of the given type. Problem paths are relative to `alarm`."""
         limits = list(self.limits())
         if not limits and self.rate is None and self.when is None and self.silent_ns is None:
-            yield Problem((), "an alarm without a condition", "high, low, when … in it")
+            yield Problem((), "an alarm without a condition", "a condition such as high, low or when")
         if value_type not in NUMBER_TYPES:
             for name in [*[name for name, _ in limits], *(["rate"] if self.rate is not None else [])]:
-                found = f"{name} of a {value_type.value}"
-                yield Problem((name,), found, "when: with the value, as only numbers have limits")
+                problem = f"{name} on a {value_type.value} tag"
+                yield Problem((name,), problem, "when: VALUE, because only numeric tags have limits")
         for (below, lower), (above, upper) in pairwise(limits):
             if lower.limit >= upper.limit:
-                found = f"{above} {upper.limit:g} with {below} {lower.limit:g}"
-                yield Problem((above,), found, f"a number above that of {below}")
+                problem = f"{above} {upper.limit:g} with {below} {lower.limit:g}"
+                yield Problem((above,), problem, f"a limit above {below}")
         yield from self._deadband_problems(limits, value_range)
         if self.when is not None:
             yield from self._state_problems(value_type, list(labels), list(flags))
@@ -214,11 +223,11 @@ class TagAlarm(_Alarm):
         if "deadband" not in self.model_fields_set:
             return
         if not limits:
-            yield Problem(("deadband",), "deadband without a limit", "high or low beside it, or no deadband")
+            yield Problem(("deadband",), "deadband without a limit", "a high or low limit, or no deadband")
             return
         if self.deadband.percent and value_range is None:
-            found = "a deadband in percent without range"
-            yield Problem(("deadband",), found, "range: [low, high] of the tag")
+            problem = "a percentage deadband without range"
+            yield Problem(("deadband",), problem, "range: [low, high] on the tag")
             return
         size = deadband_of(self.deadband, value_range)
         low, high = value_range or (-float("inf"), float("inf"))
@@ -228,9 +237,11 @@ class TagAlarm(_Alarm):
             others = [other.limit for kind, other in limits if (kind in _ABOVE) is not is_above]
             bound = max([low, *others]) if is_above else min([high, *others])
             if size and (clears <= bound if is_above else clears >= bound):
-                found = f"a deadband of {size:g}, with which {name} {limit.limit:g} clears at {clears:g}"
+                problem = f"a deadband of {size:g}, with which {name} {limit.limit:g} clears at {clears:g}"
                 side = "above" if is_above else "below"
-                yield Problem(("deadband",), found, f"a smaller one: {name} must clear {side} {bound:g}")
+                yield Problem(
+                    ("deadband",), problem, f"a smaller deadband: {name} must clear {side} {bound:g}"
+                )
                 return
 
     def _state_problems(
@@ -239,8 +250,10 @@ class TagAlarm(_Alarm):
         path = ("when",)
         if value_type in {ValueType.FLOAT, ValueType.BYTES, ValueType.STRUCTURE}:
             is_number = value_type is ValueType.FLOAT
-            expected = "high or low; with expr, result: bool makes it a state" if is_number else "another tag"
-            yield Problem(path, f"when of a {value_type.value}", expected)
+            expected = (
+                "high or low; or, for a tag with expr, result: bool" if is_number else "a tag of another type"
+            )
+            yield Problem(path, f"when on a {value_type.value} tag", expected)
             return
         for state in self.when or ():
             if isinstance(state, str) and value_type is not ValueType.STRING:
@@ -259,7 +272,7 @@ def _plain(value_type: ValueType) -> list[str]:
     """Return examples of valid values of a type, for error messages."""
     return {
         ValueType.BOOL: ["true", "false"],
-        ValueType.INT: ["a whole number"],
+        ValueType.INT: ["an integer"],
         ValueType.STRING: ["text"],
     }[value_type]
 

@@ -33,9 +33,9 @@ _CLASSES: Final[dict[ValueType, type | tuple[type, ...]]] = {
 }
 _WORDS: Final = {
     ValueType.BOOL: "true or false",
-    ValueType.INT: "a whole number",
+    ValueType.INT: "an integer",
     ValueType.FLOAT: "a number",
-    ValueType.STRING: "a text",
+    ValueType.STRING: "a string",
     ValueType.BYTES: "bytes",
     ValueType.STRUCTURE: "an array or a structure",
 }
@@ -51,7 +51,7 @@ _REMEDIES: Final = {  # (source type, target type) → suggested conversion expr
 def _bad(value: object) -> object:
     if value == "hold" or (isinstance(value, dict) and set(value) == {"value"} and _is_atom(value["value"])):
         return value
-    raise fault(shown(value), "hold, or {value: what is written instead}")
+    raise fault(shown(value), "hold, or {value: substitute value}")
 
 
 def _is_atom(value: object) -> bool:
@@ -83,14 +83,14 @@ class BridgeSource(Model):
     source: Text = Field(
         alias="from",
         min_length=1,
-        description="The source, as device/tag. With `*` for any text there is a bridge for each tag that "
-        "matches.",
+        description="The source, as device/tag. With `*` wildcards, a bridge is created for each "
+        "matching tag.",
     )
     expr: Text | None = Field(
         None,
         min_length=1,
         max_length=1000,
-        description="Converts its `value` on the way: `value / 60`. See tags.md.",
+        description="Expression that converts the source's `value`: `value / 60`. See tags.md.",
     )
 
 
@@ -103,7 +103,7 @@ class ServerBridge(BridgeSource):
 
     def problems(self) -> Iterable[Problem]:
         if self.result is not None and self.expr is None:
-            yield Problem(("result",), "result without expr", "expr: beside it")
+            yield Problem(("result",), "result without expr", "expr: together with result")
 
 
 class DeviceBridge(BridgeSource):
@@ -115,38 +115,38 @@ class DeviceBridge(BridgeSource):
         "in `from`.",
     )
     accept: Literal["good", "uncertain"] = Field(
-        "good", description="Lowest quality that is written. `bad` says what happens to other values."
+        "good", description="Lowest quality that is written. `bad` specifies what happens to other values."
     )
     bad: Bad = Field(
         "hold",
         description="What happens to values that are not accepted: hold (nothing is written, the target "
-        "keeps its value), or {value: number that is written instead}.",
+        "keeps its value), or {value: substitute value to write}.",
     )
     quality: Text | None = Field(
         None,
         min_length=1,
-        description="A second tag that gets the quality: 0 good, 1 uncertain, 2 bad; true for good if it "
-        "is a bool.",
+        description="A second tag that receives the quality: 0 good, 1 uncertain, 2 bad. A bool tag receives "
+        "true for good.",
     )
     deadband: float = Field(
         0,
         ge=0,
         description="Changes up to this size, in the target's unit, are not written. Default: the tag's "
-        "own; none with `expr`.",
+        "deadband, or none with `expr`.",
     )
     within_ns: Annotated[int, Duration("100ms", "7d")] | None = Field(
         None,
         alias="within",
-        description="How long a value may wait for a target that is gone. Older ones are not written. "
+        description="How long a value may wait for an unreachable target. Older values are not written. "
         "Default: until the source changes.",
     )
     feedback: bool = Field(
         False,
-        description="Whether the source reacts to what is written, like the measured value of a "
-        "controller. Without it a bridge whose own numbers come back is stopped.",
+        description="Whether the source is expected to react to the written values, like the process value "
+        "of a controller. If false, a bridge whose written values loop back to its source is stopped.",
     )
     report: Report = Field(
-        default_factory=defaults(Report), description="Which of the values are written, and how often."
+        default_factory=defaults(Report), description="Which values are written, and how often."
     )
 
     def problems(self) -> Iterable[Problem]:
@@ -269,9 +269,7 @@ class Bridges:
         for key, text in (("to", model.to), ("quality", model.quality or "")):
             if text.count("*") > wildcard_count:
                 found_text = f"{shown(text)} with more * than {shown(model.source)}"
-                self._faults.add(
-                    (locate(node, (key,), position), found_text, "a * for each in from, or fewer")
-                )
+                self._faults.add((locate(node, (key,), position), found_text, "at most as many * as in from"))
                 return
         matched = list(self._matching(model.source))
         if not matched and not self._is_written(model.source):
@@ -280,7 +278,7 @@ class Bridges:
             ]
             hint = did_you_mean(model.source, candidates)
             found_text = f"{shown(model.source)}, which no tag matches"
-            self._faults.unmatched((position, found_text, f"device/tag of a tag{hint}"), device=device)
+            self._faults.unmatched((position, found_text, f"an existing device/tag{hint}"), device=device)
         points: list[BridgedPoint] = []
         for source, texts in matched:
             target = self._target(node, "to", _filled(model.to, texts), source)
@@ -326,14 +324,14 @@ class Bridges:
             if not point.writable:
                 self._faults.add((position, f"{name}, which is read-only", "a tag with write:"))
             elif name in self._written:
-                found = f"{name}, where {self._written[name]} goes already"
-                self._faults.add((position, found, "one bridge for each target"))
+                problem = f"{name}, which is already the target of {self._written[name]}"
+                self._faults.add((position, problem, "one bridge for each target"))
             else:
                 self._written[name] = source.name
                 return point
         elif device in self._links.specs and self._links.specs[device].is_server:
-            found = f"{shown(name)}, which is on a server"
-            self._faults.add((position, found, f"to: {{point: {name!r}, …}}"))
+            problem = f"{shown(name)}, which is on a server"
+            self._faults.add((position, problem, f"to: {{point: {name!r}, …}}"))
         elif not self._is_written(name):
             near = (
                 [(device, candidate) for candidate in spec.tags]
@@ -341,7 +339,7 @@ class Bridges:
                 else [(candidate, tag) for candidate in self._devices]
             )
             candidates = ["/".join(names) for names in near]
-            expected = f"a tag that is there{did_you_mean(name, candidates)}"
+            expected = f"an existing tag{did_you_mean(name, candidates)}"
             self._faults.unmatched((position, f"no tag {shown(name)}", expected), device=device)
         return None
 
@@ -355,17 +353,21 @@ def _misfit(model: DeviceBridge, source: Point, target: Point, quality: Point | 
         and (source_type, target_type) != (ValueType.INT, ValueType.FLOAT)
     ):
         remedy = _REMEDIES.get((source_type, target_type), f"a point that is {_WORDS[target_type]}")
-        found = f"{source.name}, {_WORDS[source_type]}, for {target.name}, {_WORDS[target_type]}"
-        return Problem(("to",), found, remedy)
+        problem = (
+            f"source {source.name} ({_WORDS[source_type]}) for target {target.name} ({_WORDS[target_type]})"
+        )
+        return Problem(("to",), problem, remedy)
     if model.deadband and target_type not in NUMBER_TYPES:
         return Problem(
-            ("deadband",), f"deadband for {_WORDS[target_type]}", "no deadband, as only numbers have one"
+            ("deadband",),
+            f"deadband for {_WORDS[target_type]}",
+            "no deadband, because it only applies to numbers",
         )
     if not _is_value(model.substitute, target_type):
         return Problem(("bad", "value"), f"{shown(model.substitute)} for {target.name}", _WORDS[target_type])
     if quality is not None and quality.type not in {ValueType.BOOL, *NUMBER_TYPES}:
-        found = f"{quality.name}, {_WORDS[quality.type]}, for the quality"
-        return Problem(("quality",), found, "a tag for numbers, or for true or false")
+        problem = f"{quality.name} ({_WORDS[quality.type]}) as the quality tag"
+        return Problem(("quality",), problem, "a numeric or bool tag")
     return None
 
 

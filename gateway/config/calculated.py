@@ -18,7 +18,7 @@ from gateway.core.point import INNER, Point, ValueType
 class CalculatedTag(VirtualTag):
     """Internal tag generated from the `expr` of an `expose` entry or a bridge. Users do not configure it."""
 
-    source: Text = Field(description="The tag, as device/tag, that `value` stands for.")
+    source: Text = Field(description="The tag, as device/tag, that `value` refers to.")
 
 
 class MomentTag(CalculatedTag):

@@ -20,7 +20,8 @@ TOKEN_CHARACTERS_MIN: Final = 20
 _TOKEN: Final = re.compile(rb"[A-Za-z0-9._~+/=-]+")  # RFC 6750 §2.1
 _MARK: Final = b"\xef\xbb\xbf"  # UTF-8 byte order mark, which some editors add
 _EXPECTED: Final = (
-    f"at least {TOKEN_CHARACTERS_MIN} letters, digits or ._~+/=- in one line, as `openssl rand -hex 32` gives"
+    f"at least {TOKEN_CHARACTERS_MIN} letters, digits or ._~+/=- on one line, such as the output of `openssl "
+    "rand -hex 32`"
 )
 
 
@@ -33,9 +34,9 @@ def callers(
     section = http.items.get("commands") if isinstance(http, Mapping) else None
     if not isinstance(section, Mapping):
         return specs
-    for name, written in models.items():
+    for name, declared in models.items():
         node, position = section.items[name], section.places[name]
-        model = with_files(written, node, position, errors)
+        model = with_files(declared, node, position, errors)
         if selection.check(node, model.match) and selection.check_where(node, model.match, model.where):
             selection.check_writable(node, model.match, model.where)
         token_position = locate(node, ("token_file",), position)
@@ -43,9 +44,7 @@ def callers(
         if digest is None:
             continue
         if (owner := owners.setdefault(digest, name)) != name:
-            errors.add(
-                (token_position, f"the token of '{owner}' again", "a token of its own for each caller")
-            )
+            errors.add((token_position, f"the same token as '{owner}'", "a unique token for each caller"))
         specs[name] = CallerSpec(name=name, model=model, token_digest=digest)
     return specs
 
@@ -67,10 +66,10 @@ def _digest(path: Path, position: FilePosition, errors: Collector) -> bytes | No
     if _TOKEN.fullmatch(token) and len(token) >= TOKEN_CHARACTERS_MIN:
         return token_digest(token)
     if not token:
-        found = "an empty file"
+        problem = "an empty file"
     elif _TOKEN.fullmatch(token):
-        found = f"a token of {len(token)} characters"
+        problem = f"a token of {len(token)} characters"
     else:
-        found = "a token with other characters"
-    errors.add((position, found, _EXPECTED))
+        problem = "a token with invalid characters"
+    errors.add((position, problem, _EXPECTED))
     return None

@@ -32,13 +32,15 @@ Scan = dict[str, Expected | dict[str | int, Given]]
 class MessageOf(Model):
     """A message with a topic and a payload."""
 
-    topic: str = Field(min_length=1, description="Its topic.")
-    payload: Any = Field(description="A text as it is sent, or what it says: an object, a list, a number …")
+    topic: str = Field(min_length=1, description="The message's topic.")
+    payload: Any = Field(
+        description="The payload as literal text, or its decoded content: an object, a list, a number …"
+    )
 
 
 def _scan(value: object) -> Scan:
     if not isinstance(value, dict) or not value:
-        raise fault(shown(value), "device/tag: VALUE, or a device with what it has: {address: bytes}")
+        raise fault(shown(value), "device/tag: VALUE, or a device with its raw data: {address: bytes}")
     scan: Scan = {}
     for key, entry in value.items():
         if not isinstance(key, str):
@@ -68,38 +70,46 @@ def messages_of(value: object) -> list[MessageOf]:
 class SiteCase(Model):
     """A test case for a site's configuration."""
 
-    name: str = Field(min_length=1, max_length=256, description="What the case shows.")
-    uplink: Name | None = Field(None, description="Only messages of this uplink count. Default: of all.")
+    name: str = Field(min_length=1, max_length=256, description="Name that describes what the case tests.")
+    uplink: Name | None = Field(
+        None, description="Check only the messages of this uplink. Default: all uplinks."
+    )
     given: Annotated[Any, PlainValidator(_scans)] = Field(
-        default_factory=list, description="What is read, or a list of that: what is read second by second."
+        default_factory=list, description="The data read in one scan, or a list of scans, one per second."
     )
     expect: Annotated[Any, PlainValidator(messages_of)] = Field(
-        None, description="Every message that the last of it makes: topic → payload."
+        None, description="All messages that the last scan must produce: topic → payload."
     )
-    message: MessageOf | None = Field(None, description="A message that comes in, instead of `given`.")
+    message: MessageOf | None = Field(None, description="An incoming message, instead of `given`.")
     written: dict[str, int | float | str | bool] = Field(
         default_factory=dict,
-        description="`device/tag` → the value that its driver is given: by the message, or by bridges from "
-        "what is read.",
+        description="`device/tag` → the value that its driver must be asked to write, by the message or by "
+        "bridges from the data read.",
     )
     sent: list[Frame] = Field(
-        default_factory=list, description="The requests that carry the command out, without framing."
+        default_factory=list, description="The expected requests that execute the command, without framing."
     )
-    refused: str | None = Field(None, min_length=1, description="Words in the reason for refusing it.")
+    refused: str | None = Field(
+        None, min_length=1, description="Text that the reason for rejecting the message must contain."
+    )
 
     def problems(self) -> Iterable[Problem]:
         if bool(self.given) == (self.message is not None):
-            found = "given and message" if self.given else "neither given nor message"
-            yield Problem(("name",), found, "one of them")
+            problem = "both given and message" if self.given else "neither given nor message"
+            yield Problem(("name",), problem, "exactly one of them")
         elif self.given and self.expect is None and not self.written:
-            expected = "expect: the messages, {} for none; or written: what bridges write"
-            yield Problem(("given",), "given alone", expected)
+            expected = "expect: the messages ({} for none); or written: the values that bridges write"
+            yield Problem(("given",), "given without expect or written", expected)
         elif self.given and (self.sent or self.refused):
             yield Problem(("name",), "sent or refused without message", "message: {topic, payload}")
         elif self.message is not None and self.expect is not None:
             yield Problem(("expect",), "expect with message", "written, sent or refused")
         elif self.message is not None and bool(self.written or self.sent) == (self.refused is not None):
-            yield Problem(("message",), "a message", "written or sent, or refused: the reason")
+            yield Problem(
+                ("message",),
+                "a message with a missing or conflicting expected result",
+                "either written or sent, or refused: the reason",
+            )
 
 
 class CaseFile(msgspec.Struct, frozen=True):
@@ -124,7 +134,7 @@ def load_cases(path: Path) -> CaseFile:
 
 
 def _read(path: Path, errors: Collector) -> Iterable[tuple[SiteCase, FilePosition]]:
-    node = read_sections(path, ("cases",), errors, what="a file of cases")
+    node = read_sections(path, ("cases",), errors, what="a test case file")
     if node is None:
         return
     cases = node.items.get("cases")

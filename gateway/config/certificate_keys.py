@@ -37,7 +37,7 @@ def pair_problems(section: KeyPair) -> Iterator[Problem]:
     """Yield a problem if only one of `cert` and `key_file` is set."""
     if (section.cert is None) != (section.key_file is None):
         key, other = ("cert", "key_file") if section.key_file is None else ("key_file", "cert")
-        yield Problem((key,), f"{key} without {other}", "both or none of them")
+        yield Problem((key,), f"{key} without {other}", "both or neither")
 
 
 def server_problems(section: CertificateKeys) -> Iterator[Problem]:
@@ -47,7 +47,7 @@ def server_problems(section: CertificateKeys) -> Iterator[Problem]:
     """
     for key in CERTIFICATE_KEYS:
         if getattr(section, key) is None:
-            yield Problem((), f"no '{key}'", f"{key}: both sides show certificates")
+            yield Problem((), f"no '{key}'", f"{key}: mutual TLS is required")
 
 
 def all_or_none_problems(section: CertificateKeys) -> Iterator[Problem]:
@@ -55,4 +55,4 @@ def all_or_none_problems(section: CertificateKeys) -> Iterator[Problem]:
     if certificate_files(section):
         for key in CERTIFICATE_KEYS:
             if getattr(section, key) is None:
-                yield Problem((), f"no '{key}'", f"{key}: ca, cert and key_file go together")
+                yield Problem((), f"no '{key}'", f"{key}: ca, cert and key_file must be set together")

@@ -26,7 +26,7 @@ class ConsoleProxy(Model):
     )
     user_header: Annotated[Text, NotSecret("the name of a header")] = Field(
         "X-Forwarded-User",
-        description="Header with the name of a user that the gateway has.",
+        description="Header that contains the name of a gateway user.",
     )
 
     def problems(self) -> Iterable[Problem]:
@@ -48,32 +48,32 @@ class ConsoleOpenId(Model):
     )
     client: Text = Field(min_length=1, description="The gateway's client ID at the provider.")
     secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
-        None, description="File with the secret of this client, or credential:NAME. Default: it has none."
+        None, description="File that contains the client secret, or credential:NAME. Default: no secret."
     )
     url: Annotated[Text, SecretInUrl()] = Field(
-        description="Address of the console as browsers see it. The provider must allow `URL/openid-return`."
+        description="URL of the console as seen by browsers. The provider must allow the redirect URI "
+        "`URL/openid-return`."
     )
     groups: dict[str, Literal["viewer", "operator", "engineer", "administrator"]] = Field(
         min_length=1,
-        description="The provider's groups, each with its role: `{ot-shift: operator}`. The highest role "
-        "applies.",
+        description="Maps the provider's groups to roles: `{ot-shift: operator}`. The highest role applies.",
     )
-    label: Text = Field("your organisation", description="What the button says: Log in with …")
+    label: Text = Field("your organisation", description="Name on the login button: Log in with …")
     scopes: list[Text] = Field(["profile"], description="Scopes to request besides openid.")
-    name_claim: Text = Field("preferred_username", description="Claim that has the user's name.")
-    groups_claim: Text = Field("groups", description="Claim that has the user's groups.")
+    name_claim: Text = Field("preferred_username", description="Claim that contains the user's name.")
+    groups_claim: Text = Field("groups", description="Claim that contains the user's groups.")
     ca: Annotated[str, FileRef()] | None = Field(
-        None, description="CA certificates that verify the provider. Default: the system's."
+        None, description="CA certificates used to verify the provider. Default: the system's trust store."
     )
 
     def problems(self) -> Iterable[Problem]:
         for key in ("issuer", "url"):
             parts = urlsplit(getattr(self, key))
-            is_here = parts.hostname in {"localhost", "127.0.0.1", "::1"}
-            if not parts.hostname or parts.scheme not in ({"http", "https"} if is_here else {"https"}):
-                yield Problem((key,), getattr(self, key), "an address with https://")
-        if lack := lacking("joserfc", package="joserfc", extra="openid"):
-            yield Problem((), *lack)
+            is_local = parts.hostname in {"localhost", "127.0.0.1", "::1"}
+            if not parts.hostname or parts.scheme not in ({"http", "https"} if is_local else {"https"}):
+                yield Problem((key,), getattr(self, key), "an https:// URL")
+        if missing_package := lacking("joserfc", package="joserfc", extra="openid"):
+            yield Problem((), *missing_package)
 
 
 class ConsoleSection(Model):
@@ -82,35 +82,36 @@ class ConsoleSection(Model):
     listen: Annotated[HostPort, Host(port_low=0)] = Field(
         "127.0.0.1:8081",
         validate_default=True,
-        description="Address and port of its pages: `0.0.0.0:8443` to accept other machines.",
+        description="Address and port to listen on. Use `0.0.0.0:8443` to accept connections from other "
+        "machines.",
     )
     tls: Literal["auto", "off"] = Field(
         "auto",
-        description="auto: with TLS, unless only this machine can connect. off: without, for a proxy that "
-        "has a certificate of its own.",
+        description="auto: use TLS unless the console only accepts local connections. off: no TLS, for use "
+        "behind a proxy that terminates TLS.",
     )
     names: list[Text] = Field(
         [],
         max_length=50,
-        description="Names under which browsers find this machine, for its certificate. The host name and "
-        "the addresses of the machine are always in it.",
+        description="Additional host names for the console's certificate. The machine's host name and "
+        "addresses are always included.",
     )
-    notice: Text = Field("", max_length=2000, description="What people read before they log in.")
+    notice: Text = Field("", max_length=2000, description="Notice shown on the login page.")
     lock_ns: Annotated[int, Duration("1m", "30d")] = Field(
         "30m",
         validate_default=True,
         alias="lock",
-        description="After this time without input, a page asks for the password again. Nothing that was "
-        "typed is lost.",
+        description="Idle time after which a page locks and asks for the password again. Unsaved input "
+        "is kept.",
     )
     session_ns: Annotated[int, Duration("10m", "30d")] = Field(
         "12h",
         validate_default=True,
         alias="session",
-        description="How long a login lasts.",
+        description="Maximum duration of a login session.",
     )
     openid: ConsoleOpenId | None = Field(
-        None, description="An OpenID Connect provider at which people log in."
+        None, description="An OpenID Connect provider through which users log in."
     )
     proxy: ConsoleProxy | None = Field(None, description="A proxy that authenticates users.")
 

@@ -78,5 +78,5 @@ def where_it_comes_from(name: str, directory: Path, environ: Mapping[str, str] =
     """Return a hint on how to provide a missing credential."""
     file = directory / FOLDER / name
     if environ.get("CREDENTIALS_DIRECTORY"):
-        return f"a credential: set it in the console, or put it into {file} and restart the service"
+        return f"a credential: set it in the console, or save it as {file} and restart the service"
     return f"the secret in {file}"

@@ -107,7 +107,11 @@ class Devices:
         for template, node in self._faults.templates.items():
             if template not in self._used:
                 self._faults.warn(
-                    (node.place, f"template {template}, which no device uses", "a device with use: of it")
+                    (
+                        node.place,
+                        f"template {template}, which no device uses",
+                        "a device that references it with use:",
+                    )
                 )
         return self.specs
 
@@ -166,14 +170,14 @@ class Devices:
             station = spec.model.station()
             first = seen.setdefault((spec.link, station), spec.name)
             if station and first != spec.name:
-                found = f"unit {station} on link {spec.link} again in device {spec.name}"
+                problem = f"duplicate unit {station} on link {spec.link} in device {spec.name}"
                 position = self._section.places[spec.name]
-                self._faults.warn((position, found, f"one device for one unit (first: device {first})"))
+                self._faults.warn((position, problem, f"one device per unit (first: device {first})"))
 
     def _template(self, name: str, position: FilePosition, node: Mapping) -> None:
         self._faults.templates[name] = node
         if "use" in node.items:
-            self._faults.add((node.places["use"], "use in a template", "no use: templates do not stack"))
+            self._faults.add((node.places["use"], "use in a template", "no use: templates cannot be nested"))
         defaults = self._part(node, "defaults")
         tags = self._part(node, "tags")
         self._template_tags[name] = {}
@@ -206,16 +210,16 @@ class Devices:
         settings = without(node, *MERGED_KEYS)
         if template is not None:
             settings = merged(without(self._faults.templates[template], *MERGED_KEYS), settings)
-        before = self._known.find(name, node, template)
+        previous = self._known.find(name, node, template)
         tags: Mapping = UnreadMapping(node.place, partial(self._tags, node, template))
-        if before is None:
+        if previous is None:
             tags = self._tags(node, template)
             self._known.note(name, node)
         effective = without(settings)
         effective.put("tags", node.places.get("tags", position), tags)
         self.effective.put(name, position, effective)
 
-        link = self._link_of(name, position, settings, tags, before)
+        link = self._link_of(name, position, settings, tags, previous)
         if link is None or (link.driver and link.driver not in self._kinds.drivers):
             return
         if (
@@ -228,17 +232,19 @@ class Devices:
         model, errors = validate(model_type, settings, plain(settings), position)
         for error in errors:
             self._faults.add(self._hinted(error, link.driver), device=name)
-        if before is not None and before.driver == link.driver:
-            specs = before.tags
+        if previous is not None and previous.driver == link.driver:
+            specs = previous.tags
             self._as_before.add(name)
         else:
             specs = self._tag_specs(name, link.driver, tags, template)
             self._has_all_tags &= len(specs) == len(tags.items)
             if name in self._found.awaited:
-                expected = "the gateway to run: it finds them when the device first answers"
-                self._faults.warn((position, f"device {name}, whose tags are not known yet", expected))
+                expected = "a running gateway: it discovers them when the device first responds"
+                self._faults.warn(
+                    (position, f"device {name}, whose tags have not been discovered yet", expected)
+                )
             elif not tags.items:
-                self._faults.warn((position, f"device {name} without tags", "tags:, or use: of a template"))
+                self._faults.warn((position, f"device {name} without tags", "tags:, or use: with a template"))
         if model is None or errors or not link.is_sound:
             return
         if names_files(model_type):
@@ -340,14 +346,14 @@ class Devices:
         if shared is not None:
             return DeviceTags(device, shared)
         specs: dict[str, TagSpec] = {}
-        is_sound = True
+        is_valid = True
         for key, node in tags.items.items():
             position = tags.places[key]
             if not is_name(key):
                 self._faults.add(
                     (position, f"{shown(key)} as the name of a tag", NAME_EXPECTED), device=device
                 )
-                is_sound = False
+                is_valid = False
                 continue
             model, errors, _ = self._check_tag(driver, node, position)
             for error in errors:
@@ -355,7 +361,7 @@ class Devices:
                     hint = did_you_mean(str(key), map(str, of_template))
                     error = (error[0], f"{error[1]} in tag '{key}'", f"{error[2]}{hint}")
                 self._faults.add(error, device=device)
-            is_sound = is_sound and not errors
+            is_valid = is_valid and not errors
             if model is None:
                 continue
             if key in of_template and of_template[key][1] is node:
@@ -366,7 +372,7 @@ class Devices:
             return specs
         template_tags = TemplateTags(specs)
         unchanged = self._unchanged.get(template)
-        if is_sound and unchanged is not None and tags.items is unchanged.items:
+        if is_valid and unchanged is not None and tags.items is unchanged.items:
             self._shared[driver, id(tags.items)] = template_tags
         return DeviceTags(device, template_tags)
 
@@ -408,16 +414,16 @@ class Devices:
 
     def _hinted(self, error: Found, driver: str) -> Found:
         """If the error is about a link key used in a device, add a hint on where the key belongs."""
-        position, found, _ = error
+        position, problem, _ = error
         if driver not in self._kinds.drivers:
             return error
         for name, field in self._kinds.drivers[driver].link.model_fields.items():
             key = field.alias or name
-            if found == f"unknown key '{key}'":
+            if problem == f"unknown key '{key}'":
                 return (
                     position,
-                    f"{found} of a device",
-                    f"it in a link: links: {{NAME: {{{key}: …}}}} and link: NAME",
+                    f"{problem} in a device",
+                    f"this key in a link: links: {{NAME: {{{key}: …}}}} and link: NAME",
                 )
         return error
 

@@ -28,7 +28,7 @@ def _texts(value: object) -> tuple[str, ...]:
         return (value,)
     if isinstance(value, list) and value and all(isinstance(item, str) for item in value):
         return tuple(value)
-    raise fault(shown(value), "a text, or a list of texts (quotes make text of a number)")
+    raise fault(shown(value), "a string, or a list of strings (quote a number to make it a string)")
 
 
 Texts = Annotated[
@@ -72,16 +72,16 @@ class EndOfRoutes(Model):
 class SourceModel(EndOfRoutes):
     """Settings common to the document sources of all drivers."""
 
-    driver: str = Field(description="The kind of the source.")
+    driver: str = Field(description="The driver of the source.")
     type: str = Field(
         ANY_FILE,
-        description="What the documents are: json, what a driver knows, or file for anything. Routes can "
-        "only look into documents whose type is known.",
+        description="Document type: json, a type that a driver supports, or file for any content. Routes can "
+        "only inspect documents of a known type.",
     )
     time_zone: TimeZone | None = Field(
         None,
-        description="Zone of the sender's clock, such as Europe/Berlin. Maps use it for times that have no "
-        "zone, if the header (MSH-7, TimezoneOffsetFromUTC) has none either. Default: such times stay "
+        description="Time zone of the sender's clock, such as Europe/Berlin. Maps use it for times without a "
+        "zone if the header (MSH-7, TimezoneOffsetFromUTC) has none either. Default: such times are left "
         "without a zone, with a warning.",
     )
 
@@ -89,7 +89,7 @@ class SourceModel(EndOfRoutes):
 class DestinationModel(EndOfRoutes):
     """Settings common to the document destinations of all drivers."""
 
-    driver: str = Field(description="The kind of the destination.")
+    driver: str = Field(description="The driver of the destination.")
     # Limit (Documents): Documents queued for one destination.
     # Beyond: Sources do not accept further documents for it.
     # Key: `max` of the destination
@@ -97,13 +97,13 @@ class DestinationModel(EndOfRoutes):
         "1GB",
         validate_default=True,
         alias="max",
-        description="Largest size of the documents that wait for it. Above it, sources of documents for it "
-        "are not read.",
+        description="Maximum total size of the documents queued for this destination. Above it, the sources "
+        "that route to it are not read.",
     )
     refused: Literal["aside", "hold"] = Field(
         "aside",
-        description="What happens when the destination refuses a document: it is set aside and the next "
-        "ones are sent, or the queue is held until somebody releases it.",
+        description="What happens when the destination rejects a document: aside (it is dead-lettered and "
+        "delivery continues) or hold (the queue is paused until an operator releases it).",
     )
 
     def wanted(self) -> Mapping[str, tuple[str, ...]]:
@@ -114,7 +114,9 @@ class DestinationModel(EndOfRoutes):
         return {}
 
     def probe_target(self) -> ProbeTarget | None:
-        """Return what is tested before and after a change of the configuration. None: it is not tested."""
+        """Return the target to probe before and after a configuration change, or None if there is nothing to
+        probe.
+        """
         return None
 
     def at_once(self) -> int:
@@ -130,21 +132,21 @@ class DocumentRoute(Model):
     """Which documents go to which destinations. Every matching route applies."""
 
     to: Texts = Field(
-        description="Names of destinations, or of MQTT uplinks: what `map` writes is published there."
+        description="Names of destinations, or of MQTT uplinks on which the output of `map` is published."
     )
     sources: Texts = Field(None, alias="from", description="Names of sources. Default: all.")
-    type: Texts = Field(None, description="Types of documents. Default: all.")
+    type: Texts = Field(None, description="Document types. Default: all.")
     where: dict[str, Texts] = Field(
         default_factory=dict,
-        description="Values that the document must have at these places: `{MSH-9.1: [ADT, ORM], MSH-4: "
-        "LAB*}`. `*` is any text, `!` in front excludes.",
+        description="Values that the document must have at these field paths: `{MSH-9.1: [ADT, ORM], MSH-4: "
+        "LAB*}`. `*` matches any text, and a leading `!` negates.",
     )
     map: str | None = Field(
         None,
         min_length=1,
         max_length=128,
-        description="Name of a map: what it writes is sent instead of the document. Documents that the map "
-        "does not apply to do not take this route.",
+        description="Name of a map whose output is sent instead of the document. Documents that the map does "
+        "not apply to do not take this route.",
     )
 
 

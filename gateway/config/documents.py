@@ -34,7 +34,7 @@ def _wanted(value: object) -> Wanted:
         return (value,)
     if isinstance(value, list) and value and all(isinstance(item, str) for item in value):
         return tuple(value)
-    raise fault(shown(value), "a text, or a list of texts")
+    raise fault(shown(value), "a string, or a list of strings")
 
 
 When = dict[str, Annotated[Any, PlainValidator(_wanted)]]
@@ -43,35 +43,45 @@ When = dict[str, Annotated[Any, PlainValidator(_wanted)]]
 class About(Model):
     """Metadata of a document map."""
 
-    title: str = Field(min_length=1, max_length=256, description="What it makes of what.")
-    sources: list[Source] = Field(description="What was read for it.")
-    notes: list[str] = Field(default_factory=list, description="What one must know to use it.")
+    title: str = Field(min_length=1, max_length=256, description="What the map converts, and into what.")
+    sources: list[Source] = Field(description="The references on which the map is based.")
+    notes: list[str] = Field(default_factory=list, description="Notes for users of the map.")
 
 
 class FieldOf(Model):
     """A field to extract from a document. The short form is just its path."""
 
     at: str | None = Field(
-        None, min_length=1, description="Its place in the document, as its type calls it: PID-5.1"
+        None, min_length=1, description="Field path in the document, in the notation of its type: PID-5.1"
     )
     body: Any = Field(
-        None, description="Instead of `at`: a body that gives one value. It can use the fields above it."
+        None,
+        description="Instead of `at`: a body that produces one value. It can use the fields defined "
+        "above it.",
     )
     unless: Annotated[Any, PlainValidator(_wanted)] = Field(
-        (), description="Fields above this one. If one of them exists, this field is absent."
+        (), description="Fields defined above this one. If any of them exists, this field is absent."
     )
-    form: Literal["text", "number", "time"] = Field("text", alias="as", description="What it is taken for.")
+    form: Literal["text", "number", "time"] = Field(
+        "text", alias="as", description="How the value is interpreted."
+    )
     values: dict[str, str] = Field(
-        default_factory=dict, description="Codes of the document → ours; another code is refused."
+        default_factory=dict,
+        description="Maps the document's codes to output codes. Any other code is rejected.",
     )
-    when: When = Field(default_factory=dict, description="Place → what must stand there; else it is absent.")
+    when: When = Field(
+        default_factory=dict,
+        description="Field path → required value. If it does not match, the field is absent.",
+    )
 
 
 class SetOf(Model):
     """The value to set at one path of the output. The short form is just its text."""
 
-    text: str | int | bool = Field(description="A text with {fields}, or a value.")
-    needs: Name | None = Field(None, alias="with", description="A field without which it is left out.")
+    text: str | int | bool = Field(description="A string with {fields}, or a literal value.")
+    needs: Name | None = Field(
+        None, alias="with", description="A required field: if it is absent, this value is omitted."
+    )
 
 
 def _field(value: object) -> FieldOf:
@@ -86,55 +96,59 @@ def _sets(value: object) -> list[SetOf]:
 class PatientOf(Model):
     """How to identify the patient: the one assigned to the device at the time of the values."""
 
-    device: Name = Field(description="The field with the name of the device.")
-    time: Name = Field(description="The field with the time of the values; it has `as: time`.")
+    device: Name = Field(description="The field that contains the device name.")
+    time: Name = Field(description="The field that contains the time of the values. It must have `as: time`.")
     needed: bool = Field(
         True,
-        description="false: where nobody had the device, the document has no patient, and is not refused.",
+        description="If false, a document for a device with no assigned patient has no patient fields "
+        "instead of being rejected.",
     )
 
 
 class Read(Model):
     """The documents that a map applies to, and the fields that it extracts."""
 
-    type: Name = Field(description="Who can read them: json, or what a driver knows.")
+    type: Name = Field(description="Input document type: json, or a type that a driver supports.")
     when: When = Field(
-        default_factory=dict, description="Place → what must stand there; `good*`: what begins so."
+        default_factory=dict, description="Field path → required value. `good*` matches by prefix."
     )
     one_of: list[Name] = Field(
-        default_factory=list, alias="any", description="Fields of which at least one must be there."
+        default_factory=list, alias="any", description="Fields of which at least one must be present."
     )
-    each: str = Field("", description="A message for each of these: a segment, or a list.")
+    each: str = Field("", description="A segment or list: one message is produced for each occurrence.")
     fields: dict[Name, Annotated[Any, PlainValidator(_field)]] = Field(
         default_factory=dict,
-        description="Name → place, or {at, body, as, values, when, unless}. A body needs none.",
+        description="Name → field path, or {at, body, as, values, when, unless}. A body does not need "
+        "any fields.",
     )
     patient: PatientOf | None = Field(
         None,
-        description="Adds fields of the patient who had the device then: patient_number, patient_authority, "
-        "patient_authority_id, patient_authority_type, patient_family, patient_given, patient_birth, "
-        "patient_sex, patient_visit. Without one the document is refused.",
+        description="Adds fields of the patient assigned to the device at that time: patient_number, "
+        "patient_authority, patient_authority_id, patient_authority_type, patient_family, patient_given, "
+        "patient_birth, patient_sex, patient_visit. If there is no patient, the document is rejected.",
     )
 
 
 class Write(Model):
     """An output message: the fields as JSON, or a document."""
 
-    topic: str = Field(min_length=1, description="Its topic, with {fields}, {gateway} and {site}.")
-    type: Name = Field("json", description="What is written: json, or what a driver knows.")
+    topic: str = Field(min_length=1, description="The message's topic, with {fields}, {gateway} and {site}.")
+    type: Name = Field("json", description="Output document type: json, or a type that a driver supports.")
     sets: dict[str, Annotated[Any, PlainValidator(_sets)]] = Field(
         default_factory=dict,
         alias="set",
-        description="Place → text with {fields}, or several of which the first counts. Default: every field.",
+        description="Field path → string with {fields}, or a list of them of which the first that applies is "
+        "used. Default: every field.",
     )
     body: Any = Field(
         None,
-        description="Instead of `set`: the document as objects and lists, with {places} and {fields} in it.",
+        description="Instead of `set`: the output document as objects and lists, containing {places} and "
+        "{fields}.",
     )
 
     def problems(self) -> Iterable[Problem]:
         if self.sets and self.body is not None:
-            yield Problem(("body",), "set and body", "one of them")
+            yield Problem(("body",), "both set and body", "only one of them")
 
 
 def _given(value: object) -> Any:
@@ -146,23 +160,30 @@ def _given(value: object) -> Any:
 class DocumentCase(Model):
     """A test case: an input document and all messages that it should produce."""
 
-    name: str = Field(min_length=1, max_length=256, description="What the case shows.")
+    name: str = Field(min_length=1, max_length=256, description="Name that describes what the case tests.")
     example: Literal["document", "computed"] = Field(
-        description="document: it stands in a source; computed: it was made from its rules."
+        description="document: the example is taken from a reference; computed: it was derived from the "
+        "reference's rules."
     )
-    source: str | None = Field(None, max_length=256, description="Where in which source it stands.")
+    source: str | None = Field(
+        None,
+        max_length=256,
+        description="The reference, and the location in it, that the example comes from.",
+    )
     patient: dict[str, str] = Field(
-        default_factory=dict, description="Who had the device: {number: 4711, family: Doe …}."
+        default_factory=dict, description="The patient assigned to the device: {number: 4711, family: Doe …}."
     )
     given: Annotated[Any, PlainValidator(_given)] = Field(
-        description="The document: a text, the list of its lines, or an object."
+        description="The input document: a string, a list of its lines, or an object."
     )
     expect: Annotated[Any, PlainValidator(messages_of)] = Field(None, description="Topic → payload.")
-    refused: str | None = Field(None, min_length=1, description="Words in the reason for refusing it.")
+    refused: str | None = Field(
+        None, min_length=1, description="Text that the reason for rejecting the document must contain."
+    )
 
     def problems(self) -> Iterable[Problem]:
         if (self.expect is None) == (self.refused is None):
-            yield Problem(("name",), "expect and refused, or neither", "one of them")
+            yield Problem(("name",), "both expect and refused, or neither", "exactly one of them")
 
 
 class DocumentMap(msgspec.Struct, frozen=True):
@@ -178,7 +199,7 @@ class DocumentMap(msgspec.Struct, frozen=True):
 
     def located(self, problems: Iterable[Problem]) -> list[str]:
         """Format problems as messages with file positions. Their paths are relative to the map's root."""
-        assert self.root is not None, "the text of this map was given up"
+        assert self.root is not None, "the source text of this map was discarded"
         return [
             f"{self._place(problem.path)}: found {problem.found}, expected {problem.expected}"
             for problem in problems
@@ -187,7 +208,8 @@ class DocumentMap(msgspec.Struct, frozen=True):
     def _place(self, path: tuple[PathPart, ...]) -> FilePosition:
         """Return the file position of a field path. A shape may be defined in another file."""
         root = self.shared.roots.get(str(path[1])) if path[0] == "shapes" else None
-        return place_of(root or self.root, path)  # type: ignore[arg-type]  # `located` has checked that root is set
+        # `located` has checked that root is set
+        return place_of(root or self.root, path)  # type: ignore[arg-type]
 
     def without_text(self) -> DocumentMap:
         """Return a copy without the test cases and the YAML tree, for a running gateway to keep."""
@@ -224,7 +246,7 @@ def read_document_map(
 
     Return None if the map is unusable.
     """
-    node = read_sections(path, SECTIONS, errors, what="a map for documents", read_file=read_file)
+    node = read_sections(path, SECTIONS, errors, what="a document map", read_file=read_file)
     if node is None:
         return None
     about = _section(About, node, ("map",), errors)
@@ -236,7 +258,7 @@ def read_document_map(
         return None
     if not reads.fields and not all(write is None or write.body is not None for write in writes):
         errors.add(
-            (place_of(node, ("read",)), "no fields", "fields: {NAME: PLACE}, or a body in each `write`")
+            (place_of(node, ("read",)), "no fields", "fields: {NAME: PATH}, or a body in each `write`")
         )
     return DocumentMap(
         path=path,

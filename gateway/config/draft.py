@@ -76,7 +76,7 @@ class Draft(msgspec.Struct):
 def site_text(draft: Draft, *, gateway: str) -> str:
     """Render the draft as a site's main file, with links, scan classes and devices."""
     lines = [
-        f"# Imported from {comment_of(draft.source)}. Look through it, then `gateway check` it.",
+        f"# Imported from {comment_of(draft.source)}. Review it, then run `gateway check`.",
         "version: 1",
     ]
     lines += [f"gateway: {{name: {scalar(gateway)}}}", ""]
@@ -96,10 +96,13 @@ def map_text(draft: Draft, template: DraftDevice, *, driver: str) -> str:
         "driver": driver,
         "maker": "unknown",
         "model": template.comment or template.name,
-        "sources": [{"title": draft.source, "address": "imported; say here where it is from"}],
+        "sources": [{"title": draft.source, "address": "imported; enter the original location here"}],
         "checked": "one source",
     }
-    lines = [f"# Imported from {comment_of(draft.source)}: `use: {template.name}` where it is in maps/."]
+    lines = [
+        f"# Imported from {comment_of(draft.source)}. Save it in maps/, then reference it with "
+        f"`use: {template.name}`."
+    ]
     lines += ["map:", *(f"  {key}: {flow(value)}" for key, value in about.items()), "", "template:"]
     lines += [f"  {key}: {flow(value)}" for key, value in template.keys.items()]
     lines += ["  tags:", *tag_lines(template.tags.values(), indent=4)]

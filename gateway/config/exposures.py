@@ -94,9 +94,10 @@ class Exposures:
         for key, child in points.items.items():
             own_path = (*path, "points", key) if point_path is None else point_path
             matched = list(self._points(key, points.places[key], child, models, own_path))
-            found_points = self._without_structures(matched, points.places[key])
+            supported_points = self._without_structures(matched, points.places[key])
             calculated = [
-                self._calculated_of(exposed_point, expr_path or own_path) for exposed_point in found_points
+                self._calculated_of(exposed_point, expr_path or own_path)
+                for exposed_point in supported_points
             ]
             server = "" if model is None else model.server  # without a model, the result is discarded below
             exposed.extend(self._tallied(exposed_point, server, own_path) for exposed_point in calculated)
@@ -116,7 +117,7 @@ class Exposures:
         ]
         if matched and not supported:
             name = f"{matched[0].point.name}, which is an array or a structure"
-            self._faults.add((position, name, "a number, a switch or a text"))
+            self._faults.add((position, name, "a number, a bool or a string"))
         return supported
 
     def _calculated_of(self, exposed_point: ExposedPoint, path: Path_) -> ExposedPoint:
@@ -146,13 +147,13 @@ class Exposures:
         if self._links.has_faults(str(plain(link))):
             return None
         if spec is None or not spec.is_server:
-            found = (
+            problem = (
                 f"no server link {shown(plain(link))}"
                 if spec is None
-                else f"link {spec.name}, which is no server"
+                else f"link {spec.name}, which is not a server"
             )
             expected = choice(plain(link), servers) if servers else "a link with role: server"
-            self._faults.add((link.place, found, expected))
+            self._faults.add((link.place, problem, expected))
             return None
         return self._kinds.drivers[spec.driver].server
 
@@ -174,7 +175,7 @@ class Exposures:
         matched = list(self._matching(device, tag))
         if not matched and not self._is_written(key):
             found_text = f"{shown(key)}, which no tag matches"
-            self._faults.unmatched((position, found_text, "device/tag of a tag that is there"), device=device)
+            self._faults.unmatched((position, found_text, "an existing device/tag"), device=device)
         stride = node.items.get("stride")
         by = plain(stride) if stride is not None else 0
         model: Exposed | None = None
@@ -200,7 +201,7 @@ class Exposures:
                     (
                         write_position,
                         f"write for {owner}/{point.tag}, which is read-only",
-                        "write: at the tag too",
+                        "write: on the tag as well",
                     )
                 )
             yield ExposedPoint(device=owner, declared=point, model=model, path=path)

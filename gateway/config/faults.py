@@ -27,9 +27,9 @@ SECRETS: Final = frozenset(
 _KEY: Final = re.compile(r"[\w.-]+")
 _FOUND_EXPECTED: Final = re.compile(r"(?:\w+: )?found (.+?), expected (.+)", re.DOTALL)
 _WORDS: Final = {
-    "string_type": "text (quotes make text of anything)",
-    "int_type": "a whole number",
-    "int_from_float": "a whole number",
+    "string_type": "text (put the value in quotes)",
+    "int_type": "an integer",
+    "int_from_float": "an integer",
     "float_type": "a number",
     "bool_type": "true or false",
     "dict_type": "a mapping (key: value)",
@@ -121,11 +121,11 @@ class Collector:
         origins = self._template_places() if any(devices for _, devices in self._faults.values()) else {}
         lines: list[str] = []
         for error, (note, devices) in sorted(self._faults.items(), key=lambda item: item[0]):
-            position, what, expected = error
+            position, problem, expected = error
             template = origins.get(position)
             if template is not None and devices:
                 note = f"template {template}, used by {first_few(devices, USERS_NAMED)}"
-            lines.append(str(Fault(position, what, expected, note)))
+            lines.append(str(Fault(position, problem, expected, note)))
         return lines
 
     def warnings(self) -> list[str]:
@@ -181,8 +181,8 @@ def _translate(model: type[Model], node: Node, detail: Any, otherwise: FilePosit
     is_key = len(path) != len(detail["loc"])
     context: dict[str, Any] = detail.get("ctx", {})
     if kind == "missing":
-        found, expected = missing_key(model, path)
-        return locate(node, path[:-1], otherwise) if path[:-1] else otherwise, found, expected
+        problem, expected = missing_key(model, path)
+        return locate(node, path[:-1], otherwise) if path[:-1] else otherwise, problem, expected
     if kind == "extra_forbidden":
         return _unknown_key(model, node, path)
     position = key_place_of(node, path) if is_key else locate(node, path, otherwise)
@@ -241,11 +241,15 @@ def _unknown_key(model: type[Model], node: Node, path: tuple[PathPart, ...]) -> 
         return (
             position,
             f"the secret '{clip(key)}' in the YAML",
-            f"the path of a file that holds it, with {one_of(file_keys)}",
+            f"the path of a file that contains it, in {one_of(file_keys)}",
         )
     # an unquoted comma split the value, as in {expr: max(a, b)}
     if not _KEY.fullmatch(key) and is_null([*walk(node, path)][-1]):
-        return position, f"unknown key '{clip(key)}'", "quotes around a text that has a comma, in braces"
+        return (
+            position,
+            f"unknown key '{clip(key)}'",
+            "quotes around text that contains a comma inside braces",
+        )
     return (
         position,
         f"unknown key '{clip(key)}'",
@@ -260,10 +264,10 @@ def unknown_key_expected(key: str, valid_keys: Iterable[str]) -> str:
 
 def _fields(model: type[Model], path: tuple[PathPart, ...]) -> dict[str, Any]:
     """Return the fields of the nested model at `path`, keyed by their YAML names."""
-    is_among_several = False
+    is_in_collection = False
     for part in path:
-        if is_among_several:  # skip the key or index of an item in a mapping or list of models
-            is_among_several = False
+        if is_in_collection:  # skip the key or index of an item in a mapping or list of models
+            is_in_collection = False
             continue
         field = next(
             (info for name, info in model.model_fields.items() if (info.alias or name) == part), None
@@ -271,8 +275,8 @@ def _fields(model: type[Model], path: tuple[PathPart, ...]) -> dict[str, Any]:
         inner = _model_in(field.annotation) if field is not None else None
         if inner is None:
             return {}
-        model, is_among_several = inner, field is not None and _has_several(field.annotation)
-    return {} if is_among_several else {info.alias or name: info for name, info in model.model_fields.items()}
+        model, is_in_collection = inner, field is not None and _has_several(field.annotation)
+    return {} if is_in_collection else {info.alias or name: info for name, info in model.model_fields.items()}
 
 
 def _has_several(annotation: Any) -> bool:

@@ -47,12 +47,12 @@ def declared_sections() -> dict[str, DeclaredSection]:
 
 
 class TopLevelKeys(msgspec.Struct, frozen=True, kw_only=True):
-    """The keys that a file can have, besides those of `HOST_NAMED`."""
+    """The top-level keys that a file can have, in addition to those in `HOST_NAMED`."""
 
-    single: tuple[str, ...]  # written in one file
+    single: tuple[str, ...]  # sections that may appear in only one file
     listed: tuple[str, ...]  # lists that every file may extend
-    unusable: tuple[str, ...]  # of features that cannot be used
-    broken_packages: tuple[str, ...]  # why features of other packages cannot be used: their keys are unknown
+    unusable: tuple[str, ...]  # sections of features that cannot be used
+    broken_packages: tuple[str, ...]  # errors of unusable third-party features, whose keys are unknown
 
     @property
     def known(self) -> tuple[str, ...]:
@@ -75,7 +75,10 @@ def top_level_keys() -> TopLevelKeys:
 
 
 def section_models() -> tuple[list[tuple[DeclaredSection, type[Model]]], dict[str, str]]:
-    """Import the models of all sections. Return them, and by key the reason for each that has none."""
+    """Import the models of all sections.
+
+    Return them, and a mapping of key → error for the sections whose model cannot be loaded.
+    """
     models, unusable = [], dict(features().unusable_sections)
     for key, section in declared_sections().items():
         try:
@@ -99,12 +102,12 @@ def is_shipped(feature: InstalledFeature) -> bool:
 
 def failure_of(feature: InstalledFeature, error: Exception) -> str:
     """Describe an exception that a feature's code raised."""
-    return f"feature {feature.name} fails: {type(error).__name__}: {error}"
+    return f"feature {feature.name} failed: {type(error).__name__}: {error}"
 
 
 def left_out_words(key: str, reason: str) -> tuple[str, str]:
-    """Return what was found and what was expected, for a section that is left out."""
+    """Return the (found, expected) texts for a section that is skipped."""
     return (
         f"section '{key}', which cannot be used: {reason}",
-        "a feature that works: this section is left out",
+        "a working feature: this section is skipped",
     )

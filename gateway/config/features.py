@@ -43,9 +43,9 @@ class InstalledFeature(msgspec.Struct, frozen=True):
 class Features(msgspec.Struct, frozen=True):
     """The usable and unusable features of this installation."""
 
-    usable: tuple[InstalledFeature, ...]  # each after those that it requires
-    unusable: Mapping[str, str]  # the reason, by the feature's name
-    unusable_sections: Mapping[str, str]  # the reason, by the section's key
+    usable: tuple[InstalledFeature, ...]  # in dependency order
+    unusable: Mapping[str, str]  # feature name → reason
+    unusable_sections: Mapping[str, str]  # section key → reason
 
 
 @cache
@@ -74,17 +74,20 @@ def features() -> Features:
 
 
 def _check_sections(name: str, feature: Feature, keys: Mapping[str, tuple[str, ...]]) -> None:
-    """Raise `PluginFault` if a section is declared wrongly. `keys`: the sections of each feature so far."""
+    """Raise `PluginFault` if a section is declared incorrectly.
+
+    `keys` maps each feature seen so far to its sections.
+    """
     for key, section in feature.sections.items():
         if (owner := _owner_of(key, keys)) not in {None, name}:
-            raise PluginFault(f"feature {name} has the section '{key}', which belongs to {owner}")
+            raise PluginFault(f"feature {name} declares the section '{key}', which belongs to {owner}")
         if section.list_of and not section.read:
-            raise PluginFault(f"feature {name} has the list '{key}' without `read`")
+            raise PluginFault(f"feature {name} declares the list '{key}' without `read`")
     for service in feature.services:
         if service.section and service.section not in feature.sections:
             raise PluginFault(
-                f"feature {name} has the service '{service.name}' for the section '{service.section}', "
-                "which is not among its sections"
+                f"feature {name} declares the service '{service.name}' for the section '{service.section}', "
+                "which is not one of its sections"
             )
 
 
@@ -130,7 +133,7 @@ def _load_shipped(package: str) -> Feature:
 
 
 def _refuse_duplicate(label: str) -> Feature:
-    raise PluginFault(f"{label} has the name of another feature")
+    raise PluginFault(f"{label} has the same name as another feature")
 
 
 def _in_order(candidates: Mapping[str, InstalledFeature]) -> dict[str, InstalledFeature]:

@@ -66,9 +66,9 @@ class _Files:
             self._faults.is_readable = False
             return
         if not isinstance(node, Mapping):
-            found = "an empty file" if node is None or is_null(node) else _shape(node)
+            problem = "an empty file" if node is None or is_null(node) else _shape(node)
             position = FilePosition(str(path), 1, 1) if node is None else node.place
-            self._faults.unreadable((position, found, f"sections: {', '.join(self._keys.known)}"))
+            self._faults.unreadable((position, problem, f"sections: {', '.join(self._keys.known)}"))
             return
         if LEFT_OUT.encode() in data:
             _warn_of_left_out(node, self._faults)
@@ -119,7 +119,7 @@ class _Files:
     def _once(self, section: Mapping, key: str | int, position: FilePosition, node: Node, name: str) -> None:
         if key in section.items:
             first = section.places[key]
-            self._faults.add((position, f"{clip(name)} again", f"it once (first: {first})"))
+            self._faults.add((position, f"duplicate {clip(name)}", f"only one (first: {first})"))
         else:
             section.put(key, position, node)
 
@@ -189,7 +189,7 @@ def refuse_variables(node: Node, errors: Collector) -> None:
             (
                 node.place,
                 "a ${…} variable",
-                "the value itself; a secret is named by its file, such as password_file",
+                "the value itself; put a secret in a file and reference it with a key such as password_file",
             )
         )
         errors.silence(node.place)

@@ -29,11 +29,11 @@ DIRECTORY: Final = "found"
 TAGS: Final = "tags"
 GONE: Final = "gone"
 _NAMED: Final = 3  # maximum tags named in a message; the rest are only counted
-_HEAD: Final = """\
-# The tags that the gateway found at {device}. It writes this file anew when there are others.
-# Change a tag in the configuration: `tags: {{NAME: {{unit: bar}}}}`; `tags: {{NAME: null}}` leaves it out.
-# Tags under `gone` are no longer at the device. Delete their lines, then reload the gateway, to forget them.
-"""
+_HEAD: Final = (
+    "# Tags that the gateway discovered on {device}. It rewrites this file when they change.\n# Override a "
+    "tag in the configuration: `tags: {{NAME: {{unit: bar}}}}`; `tags: {{NAME: null}}` omits it.\n# Tags "
+    "under `gone` no longer exist on the device. To remove them, delete their lines and reload the gateway.\n"
+)
 
 TagKeys = dict[str, dict[str, Any]]
 """Tag name → its settings, as they would appear in the configuration."""
@@ -154,7 +154,7 @@ class FoundTags:
             try:
                 data = self._sources.read(path)
             except OSError as error:
-                expected = "a readable file; the tags are looked for again"
+                expected = "a readable file; the tags will be discovered again"
                 errors.leave_out((position, f"{path}, which cannot be read ({error.strerror})", expected))
                 return None
         self.files[device] = str(path)
@@ -165,8 +165,12 @@ class FoundTags:
             return None
         missing_tags = _child(root, GONE)
         if missing_tags.items:
-            found = f"{_listed([*map(str, missing_tags.items)])} of {device}, no longer at the device"
-            errors.warn((missing_tags.place, found, "these lines deleted, unless they come back"))
+            problem = (
+                f"{_listed([*map(str, missing_tags.items)])} of {device}, no longer present on the device"
+            )
+            errors.warn(
+                (missing_tags.place, problem, "these lines to be deleted, unless the tags will return")
+            )
         return merged(missing_tags, _child(root, TAGS))
 
     def _together(
@@ -192,7 +196,7 @@ class FoundTags:
                 if not is_null(configured.items[key]):
                     hint = did_you_mean(str(key), map(str, known_names))
                     text = f"tag {key}, which {device} does not have"
-                    errors.leave_out((configured.places[key], text, f"one that is there, or `at`{hint}"))
+                    errors.leave_out((configured.places[key], text, f"an existing tag, or `at`{hint}"))
         configured = without(configured, *waiting)
         addressed = {
             key for key, tag in configured.items.items() if isinstance(tag, Mapping) and "at" in tag.items
@@ -210,7 +214,7 @@ def origins(devices: Iterable[DeviceSpec]) -> Iterator[str]:
         if device.found:
             count = len(device.found)
             tags = counted(count, "tag")
-            yield f"{device.name}: {tags} found at the device, as written down in {device.found_in}"
+            yield f"{device.name}: {tags} discovered on the device, stored in {device.found_in}"
 
 
 def _finds_tags(device: Mapping) -> bool:

@@ -25,7 +25,9 @@ _LINE: Final = re.compile(r"[^\r\n]+")
 
 
 def hide_secrets(text: str, instead: Callable[[str], str]) -> str:
-    """Replace with `instead(secret)` what follows a word such as `password`, and the secrets in URLs."""
+    """Replace values that follow a keyword such as `password`, and secrets in URLs, with
+    `instead(secret)`.
+    """
     return replace_spans(text, merge_spans([*assigned_secrets(text), *url_secrets(text)]), instead)
 
 
@@ -53,7 +55,7 @@ def web_paths(text: str) -> Iterator[Span]:
 def values_of_keys(text: str, keys: Collection[str]) -> Iterator[Span]:
     """Yield the values of `keys` in text that resembles YAML, including the lines nested below them.
 
-    `keys`: regular expressions for the end of a key.
+    Each item of `keys` is a regular expression that matches the end of a key.
     """
     pattern = re.compile(rf"""(?i)(?:{"|".join(keys)})["']?[ \t]*:(?:[ \t]+|$)""")
     nested_in: int | None = None  # the indentation of the line with the key

@@ -29,14 +29,14 @@ def _places(value: object) -> tuple[str, ...]:
     is_text = isinstance(value, str | int) and not isinstance(value, bool)
     paths = tuple(str(value).split()) if is_text else ()
     if not paths:
-        raise fault(shown(value), "places, separated by spaces")
+        raise fault(shown(value), "field paths, separated by spaces")
     return tuple(map(_place, paths))
 
 
 def _texts(value: object) -> tuple[str, ...]:
     texts = value if isinstance(value, list) else [value]
     if not texts or not all(isinstance(text, str) for text in texts):
-        raise fault(shown(value), "a text, or a list of texts")
+        raise fault(shown(value), "a string, or a list of strings")
     return tuple(texts)
 
 
@@ -46,13 +46,15 @@ Places = Annotated[Any, PlainValidator(_places)]  # tuple[str, ...]
 class IgnoredPlaces(Model):
     """Field paths that a map omits for one stated reason. This has no effect on the map's output."""
 
-    at: Places = Field(description="Places, separated by spaces. Each includes everything in it.")
-    parts: Places = Field((), description="Only these parts of each place, such as components.")
+    at: Places = Field(description="Field paths, separated by spaces. Each includes everything nested in it.")
+    parts: Places = Field(
+        (), description="Restricts the entry to these parts of each field, such as components."
+    )
     when: dict[Annotated[str, AfterValidator(_place)], Annotated[Any, PlainValidator(_texts)]] = Field(
         default_factory=dict,
-        description="Only if each of these places has one of these texts.",
+        description="Applies only if each of these field paths has one of the given values.",
     )
-    why: str = Field(min_length=1, description="Why they are not carried over.")
+    why: str = Field(min_length=1, description="The reason why these fields are not mapped.")
 
     def patterns(self) -> list[str]:
         """Return the text of each `PlacePattern`."""
@@ -65,7 +67,7 @@ def read_ignored(root: Mapping, errors: Collector) -> tuple[IgnoredPlaces, ...]:
     if node is None:
         return ()
     if not isinstance(node, List):
-        errors.add((node.place, shown(plain(node)), f"{SECTION}: [{{at: PLACES, why: TEXT}}, …]"))
+        errors.add((node.place, shown(plain(node)), f"{SECTION}: [{{at: PATHS, why: TEXT}}, …]"))
         return ()
     entries = []
     for item in node.items:

@@ -95,7 +95,7 @@ def _in_tree(text: str, parsed: Parsed, root: Shape) -> list[InlineSecret]:
 
 def _by_patterns(text: str, root: Shape) -> list[Span]:
     keys = {
-        re.escape(path[-2] if path[-1] == "url" else path[-1])  # most `url` keys are no secrets
+        re.escape(path[-2] if path[-1] == "url" else path[-1])  # most `url` keys are not secrets
         for path, mark in marked_keys(root)
         if isinstance(mark, Secret)
     }
@@ -168,7 +168,7 @@ class _Search:
         """The shapes for misplaced keys, by the names of the marked fields."""
         shapes: dict[str, Shape] = {}
         for path, mark in marked_keys(self._root):
-            if isinstance(mark, Secret):  # most `url` keys are no secrets
+            if isinstance(mark, Secret):  # most `url` keys are not secrets
                 shapes[path[-2] if path[-1] == "url" else path[-1]] = Shape(mark=mark)
             elif isinstance(mark, SecretMark):
                 shapes.setdefault(path[-1], Shape(mark=mark))
@@ -217,7 +217,7 @@ class _Search:
 
 
 def _has_webhooks(path: tuple[str, ...]) -> bool:
-    """Return whether a field path is in a section in which any stray URL may be a webhook."""
+    """Return whether a field path is in a section where any unexpected URL may be a webhook."""
     if not path:
         return False
     installed = features()
@@ -226,7 +226,7 @@ def _has_webhooks(path: tuple[str, ...]) -> bool:
 
 
 def _fits(node: Leaf | Branch, shape: Shape) -> bool:
-    """Return whether a node can be what the models of `shape` describe."""
+    """Return whether a node could be an instance of one of the models of `shape`."""
     if not shape.models:
         return True
     keys = node.items[::2] if isinstance(node, Branch) and node.is_mapping else []

@@ -44,8 +44,8 @@ def what_to_install(module: str | None, among: Libraries = LIBRARIES) -> str | N
     if library not in among:
         return None
     package, extra = among[library]
-    lack = lacking(library, package=package, extra=extra)
-    return None if lack is None else f"found {lack[0]}, expected {lack[1]}"
+    missing = lacking(library, package=package, extra=extra)
+    return None if missing is None else f"found {missing[0]}, expected {missing[1]}"
 
 
 def how_to_install(*extras: str) -> str:
@@ -53,6 +53,6 @@ def how_to_install(*extras: str) -> str:
     names = ",".join(extras)
     # dpkg would not know files that pip added, and a release would not start with them.
     if any(Path(sys.prefix, name).exists() for name in ("launcher.py", "release.json")):
-        return f"install a Debian package that has {names} among its `script/package --extras`"
-    # With its interpreter named, pip finds the gateway installed and fetches only the libraries.
+        return f"install a Debian package that was built with {names} in `script/package --extras`"
+    # Given the interpreter, pip sees that the gateway is installed and fetches only the libraries.
     return f"pip --python {shlex.quote(sys.executable)} install 'edge-gateway[{names}]'"

@@ -72,14 +72,14 @@ def _maps_of_features(root: Mapping, directory: Path, kinds: Kinds) -> Iterator[
             except Exception as error:
                 if is_shipped(section.feature):
                     raise
-                found = f"section '{key}', whose files are unknown: {failure_of(section.feature, error)}"
+                problem = f"section '{key}', whose files are unknown: {failure_of(section.feature, error)}"
                 raise ConfigError(
-                    f"{root.places[key]}: found {found}, expected a feature that works"
+                    f"{root.places[key]}: found {problem}, expected a working feature"
                 ) from error
 
 
 def file_keys(kinds: Kinds, drivers: Iterable[str]) -> dict[str, bool]:
-    """Return each key that names a file, and whether that is a secret. `drivers`: as for `root_shape`."""
+    """Map each key that names a file to whether that file is a secret. `drivers` is as for `root_shape`."""
     keys: dict[str, bool] = {}
     for path, mark in marked_keys(root_shape(kinds, drivers)):
         if isinstance(mark, FileRef):

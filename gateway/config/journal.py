@@ -17,13 +17,14 @@ class HistorySection(Model):
     """Which values are retained after delivery, and for how long."""
 
     match: Patterns = Field(
-        ("*/*",), description="Patterns of device/tag, as in `publish`: which tags have a history."
+        ("*/*",),
+        description="Patterns of device/tag, as in `publish`, that select the tags to record in the history.",
     )
     keep_ns: Annotated[int, Duration("1m")] = Field(
         "30d",
         validate_default=True,
         alias="keep",
-        description="How long values are kept. Only time in which the gateway runs counts.",
+        description="How long values are kept. Only time during which the gateway is running counts.",
     )
     # Limit (Journal): Size of the journal, including its history.
     # Beyond: The oldest history is deleted. Undelivered values have priority.
@@ -32,12 +33,11 @@ class HistorySection(Model):
         "4GB",
         validate_default=True,
         alias="max",
-        description="Largest size of the journal with its history. Values that are not delivered yet have "
-        "priority.",
+        description="Maximum size of the journal, including its history. Undelivered values have priority.",
     )
     report: Report = Field(
         default_factory=defaults(Report),
-        description="Which values are recorded. Values that a `publish` rule records anyway are not "
+        description="Which values are recorded. Values that a `publish` rule already records are not "
         "stored twice.",
     )
 
@@ -55,39 +55,40 @@ class JournalSection(Model):
     )
     commit_ns: Annotated[int, Duration("1ms", "10s")] = Field(
         "100ms", validate_default=True, alias="commit",
-        description="Longest time that a value waits until it is written to disk together with others.",
+        description="Maximum time that a value waits before it is written to disk in a group commit.",
     )  # fmt: skip
     commit_bytes: Annotated[int, Size("4KB", "64MB")] = Field(
         "1MB", validate_default=True, alias="commit_size",
-        description="This many waiting bytes are written at once, without waiting for `commit`.",
+        description="When this many bytes are pending, they are written immediately, without waiting for "
+        "`commit`.",
     )  # fmt: skip
     compression: Literal["zstd", "none"] = Field(
         "zstd",
-        description="zstd: values that are written together are compressed to half their size or less; "
-        "none: not compressed. Both can always be read.",
+        description="zstd: values that are written together are compressed to half their size or less; none: "
+        "no compression. Both formats can always be read.",
     )
     max_bytes: Annotated[int, Size("10MB")] = Field(
         "2GB",
         validate_default=True,
         alias="max",
-        description="Largest size of the journal, with all buffers.",
+        description="Maximum size of the journal, including all buffers.",
     )
     spill_memory: Annotated[int, Size("1MB", "1GB")] = Field(
         "16MB", validate_default=True,
-        description="Most memory for values of rules with `durability: spill`. Above it they are written "
-        "to disk.",
+        description="Maximum memory for values of rules with `durability: spill`. Above this limit they are "
+        "written to disk.",
     )  # fmt: skip
     alarm_share: Annotated[float, Percent()] = Field(
         "12.5%",
         validate_default=True,
-        description="Part of `max` kept for tags with `priority: alarm`.",
+        description="Share of `max` that is reserved for tags with `priority: alarm`.",
     )
     unsynchronised: Literal["mark", "trust"] = Field(
         "mark",
-        description="Times from before the machine's clock was synchronised. mark: messages mark them, "
-        "and times of values that are still in the journal are corrected later; trust: they "
-        "count as good, for sites without a time server. Then the gateway also sets the "
-        "clocks of stations, and sends and accepts commands with a time.",
+        description="How to treat timestamps taken before the system clock was synchronised. mark: messages "
+        "flag them, and timestamps of values still in the journal are corrected later; trust: they are "
+        "treated as correct, for sites without a time server. With trust, the gateway also sets the clocks "
+        "of stations, and sends and accepts timestamped commands.",
     )
     on_failure: Literal["stop", "live_only"] = Field(
         "stop",

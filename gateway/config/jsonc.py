@@ -46,7 +46,7 @@ class _Reader:
         node = self._value(0)
         self._skip()
         if self._at < len(self._text):
-            self._fail("text behind the end", "one value")
+            self._fail("text after the end of the value", "one value")
         return node
 
     def _value(self, depth: int) -> Node:
@@ -63,7 +63,7 @@ class _Reader:
             self._at -= 1
             self._fail(f"'{lexeme}'", "a value")
         if depth >= DEPTH_MAX:
-            self._fail(f"more than {DEPTH_MAX} levels", "a flatter file")
+            self._fail(f"more than {DEPTH_MAX} nesting levels", "less nesting")
         return self._mapping(position, depth) if lexeme == "{" else self._list(position, depth)
 
     def _list(self, position: FilePosition, depth: int) -> Sequence:
@@ -83,7 +83,7 @@ class _Reader:
                 self._fail(f"'{clip(token)}'", "a key in double quotes")
             self._skip()
             if not self._text.startswith(":", self._at):
-                self._fail(self._shown(), "a colon behind the key")
+                self._fail(self._shown(), "a colon after the key")
             self._at += 1
             node.put(self._string(token, key_position), key_position, self._value(depth + 1))
             self._separator("}")
@@ -115,7 +115,9 @@ class _Reader:
             text = str(json.loads(token, strict=False))
             text.encode()
         except ValueError:  # includes an unpaired surrogate
-            raise ConfigError(f"{position}: found a wrong escape in text, expected one of JSON") from None
+            raise ConfigError(
+                f"{position}: found an invalid escape sequence in a string, expected a valid JSON escape"
+            ) from None
         return text
 
     def _number(self, token: str) -> int | float:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:  # every driver's plugin may import this module, and models ar
 class ServerModels(msgspec.Struct, frozen=True, kw_only=True):
     """The models of a driver's server role: its link, an entry of `expose`, and one point in it.
 
-    `role`: the word that users write for it, which depends on the protocol.
+    `role` is the value of the link's `role` key, which depends on the protocol.
     """
 
     link: type[ServerLink]
@@ -38,7 +38,10 @@ class DriverModels(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DocumentModels(msgspec.Struct, frozen=True, kw_only=True):
-    """The models of a driver for the section `documents`. None: it has no source, or no destination."""
+    """A driver's models for the `documents` section.
+
+    A field is None if the driver has no source or no destination.
+    """
 
     source: type[SourceModel] | None = None
     destination: type[DestinationModel] | None = None
@@ -56,7 +59,7 @@ class DriverEnds(msgspec.Struct, frozen=True):
 
 
 def driver_ends(model: type[Model]) -> dict[str, DriverEnds]:
-    """Return the fields of a section whose entries have the models of drivers, by key."""
+    """Return the fields of a section whose entries are validated by driver models, by key."""
     return {
         field.alias or name: mark
         for name, field in model.model_fields.items()
@@ -66,15 +69,17 @@ def driver_ends(model: type[Model]) -> dict[str, DriverEnds]:
 
 
 class Kinds(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything that a configuration can name. A device with `host` and no link uses `implicit_driver`.
+    """Everything that a configuration can refer to. A device with `host` and no link uses `implicit_driver`.
 
-    `unusable`: drivers that cannot be used, with the reason; their links are left out. `unusable_uplinks`:
-    the same for uplinks. `documents`: models by driver.
-    `document_types`: readers by type of document. `maps`: folders of the device maps that come with the
-    gateway. `state`: the state directory of the gateway with a configuration, for tags that were found at
-    devices. `tried`: files of such tags that are not written yet, by device. `instead`: as for `Sources`.
-    `installed()`: the names of all drivers, without loading them. `shipped`: the gateway's own.
-    `secret_files()`: `DriverPlugin.secret_files` of all drivers.
+    `unusable` maps drivers that cannot be used to the reason; their links are skipped. `unusable_uplinks` is
+    the same for uplinks. `documents` holds the models by driver, and `document_types` the readers by document
+    type. `maps` lists the folders of the built-in device maps.
+
+    `state` returns the gateway's state directory for a configuration, where discovered tags are stored.
+    `tried` holds the unsaved files of discovered tags, by device. `instead` is as for `Sources`.
+
+    `installed()` returns the names of all drivers without loading them, and `shipped` names the built-in
+    ones. `secret_files()` returns `DriverPlugin.secret_files` of all drivers.
     """
 
     drivers: Mapping[str, DriverModels]

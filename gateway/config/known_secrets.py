@@ -14,7 +14,7 @@ from gateway.config.inline_secrets import find_secrets
 from gateway.config.inventory import Inventory
 from gateway.config.whole_file import CONFIG_BYTES_MAX, read_regular
 
-# A shorter secret may be an ordinary word. Stars in place of that word everywhere would reveal it.
+# A shorter secret may be an ordinary word. Masking that word everywhere would reveal it.
 _CHARACTERS_MIN: Final = 12
 _FILE_BYTES_MAX: Final = 16_384
 
@@ -41,10 +41,13 @@ def secret_values(inventory: Inventory, state: Path) -> list[str]:
 
 
 def hide_known(data: bytes, values: Iterable[str] = ()) -> bytes:
-    """Return `data` with stars for each of `values`, and for what the patterns of `hide_secrets` find."""
+    """Return `data` with each of `values`, and everything that `hide_secrets` finds, replaced
+    by asterisks.
+    """
     for value in values:
         data = data.replace(value.encode(), STARS.encode())
-    return hide_secrets(data.decode("latin-1"), lambda _: STARS).encode("latin-1")  # keeps every other byte
+    # latin-1 preserves all other bytes
+    return hide_secrets(data.decode("latin-1"), lambda _: STARS).encode("latin-1")
 
 
 def _texts(paths: Iterable[Path], bytes_max: int = CONFIG_BYTES_MAX) -> Iterator[str]:

@@ -34,21 +34,21 @@ def leave_out_calculated(
     lost = set(unavailable)
     if not lost:
         return
-    left = {
+    remaining = {
         f"{device}/{tag.name}": (device, tag, _needs(device, tag.model.expr or ""))
         for device, spec in devices.items()
         for tag in tags_with(spec.tags, is_calculated).values()
     }
-    out: dict[str, set[str]] = {}
-    while dependants := [tag for tag, (_, _, needs) in left.items() if any(map(needs.fullmatch, lost))]:
+    removed: dict[str, set[str]] = {}
+    while dependants := [tag for tag, (_, _, needs) in remaining.items() if any(map(needs.fullmatch, lost))]:
         for tag in dependants:
-            device, spec, _ = left.pop(tag)
-            out.setdefault(device, set()).add(spec.name)
+            device, spec, _ = remaining.pop(tag)
+            removed.setdefault(device, set()).add(spec.name)
             position = errors.place_of(spec.path)
-            expected = f"{needed}: this tag is left out"
+            expected = f"{needed}: this tag is skipped"
             errors.leave_out((position, f"{tag}, which is calculated from {reason}", expected))
             lost.add(tag)
-    for device, names in out.items():
+    for device, names in removed.items():
         tags = {name: tag for name, tag in devices[device].tags.items() if name not in names}
         devices[device] = msgspec.structs.replace(devices[device], tags=tags)
 
@@ -63,7 +63,7 @@ def leave_out_unfound(devices: MutableMapping[str, DeviceSpec], errors: Collecto
             for reference in _WORD.findall(tag.model.expr or "")
             if _is_unfound(reference, errors.growing, devices)
         }  # fmt: skip
-        reason = "tags that are not found yet"
+        reason = "tags that have not been discovered yet"
         leave_out_calculated(devices, lost, errors, reason=reason, needed="those tags")
 
 

@@ -1,4 +1,4 @@
-"""Inline secrets in a backup without secrets: replacing them with a placeholder, and putting them back.
+"""Replaces inline secrets with a placeholder for a backup without secrets, and restores them.
 
 The placeholder reveals nothing, not even a hash. It keeps the configuration valid, so that a replacement
 gateway can start before the operator has entered the secrets again.
@@ -33,9 +33,9 @@ def leave_out(data: bytes, kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
 def put_back(data: bytes, current: Iterable[bytes], kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
     """Return the file with its placeholders replaced by secrets, and the keys that are still missing.
 
-    `current`: the files of the configuration that `data` replaces; the first that has a key counts. A part of
-    a value, such as the password in a URL, is put back only if the rest of the value is unchanged. Of a file
-    with syntax errors, the readable parts count.
+    `current` holds the files of the configuration that `data` replaces; the first file that has a key wins. A
+    part of a value, such as the password in a URL, is restored only if the rest of the value is unchanged. If
+    a file has syntax errors, its readable parts are used.
     """
     if LEFT_OUT.encode() not in data:
         return data, ()
@@ -58,10 +58,10 @@ def _readable_secrets(text: str, kinds: Kinds) -> Iterator[tuple[_Place, str]]:
         is_whole = parse(part).is_whole
         secrets = find_secrets(part, kinds) if is_whole else find_parsed_secrets(part, kinds)
         for location, secret in _places(part, secrets).items():
-            written = part[secret.start : secret.end]
+            raw = part[secret.start : secret.end]
             # After a missing quote or a wrong indentation, a scalar swallows the next lines.
             is_damaged = part != text or not is_whole
-            if LEFT_OUT not in written and not (is_damaged and "\n" in written and written[0] not in "|>"):
+            if LEFT_OUT not in raw and not (is_damaged and "\n" in raw and raw[0] not in "|>"):
                 yield location, _portable(part, secret)
 
 
@@ -96,7 +96,9 @@ def _line(text: str, secret: InlineSecret) -> int:
 
 
 def _places(text: str, secrets: list[InlineSecret]) -> dict[_Place, InlineSecret]:
-    """Return the secrets by a description that is the same with a placeholder and after unrelated edits."""
+    """Return the secrets keyed by a location that is stable across placeholder substitution and unrelated
+    edits.
+    """
     counts: Counter[tuple[str, str]] = Counter()
     by_location: dict[_Place, InlineSecret] = {}
     for index, secret in enumerate(secrets):
@@ -115,7 +117,7 @@ def _places(text: str, secrets: list[InlineSecret]) -> dict[_Place, InlineSecret
 
 def _portable(text: str, secret: InlineSecret) -> str:
     """Return the secret in a form that is valid at any indentation, and in flow style."""
-    written = text[secret.start : secret.end]
-    if secret.value is None or not any(character in written for character in "\n,[]{}"):
-        return written
+    raw = text[secret.start : secret.end]
+    if secret.value is None or not any(character in raw for character in "\n,[]{}"):
+        return raw
     return json.dumps(secret.value, ensure_ascii=False)

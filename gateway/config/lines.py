@@ -18,9 +18,11 @@ from gateway.core.line import SerialLine
 BAUD_MIN: Final = 50
 BAUD_MAX: Final = 4_000_000  # the highest baud rate constant in Linux's termbits.h
 LINE_EXPECTED: Final = (
-    "baud rate, data bits, parity (N, E or O) and stop bits as the devices are set, such as 19200-8E1"
+    "the devices' baud rate, data bits, parity (N, E or O) and stop bits, such as 19200-8E1"
 )
-PORT_EXPECTED: Final = "the path of a serial port, best /dev/serial/by-id/…, which stays when it is replugged"
+PORT_EXPECTED: Final = (
+    "the path of a serial port, preferably /dev/serial/by-id/…, which does not change when it is replugged"
+)
 _LINE: Final = re.compile(r"([0-9]{1,8})-([5-8])([NEOMS])([12])", re.ASCII)
 
 
@@ -66,21 +68,23 @@ class Rs485Mode(Model):
     rts_on_send: Literal["high", "low"] = Field("high", description="Level of RTS while sending.")
     delay_before_ns: Annotated[int, Duration("0s", "100ms")] = Field(
         "0s", validate_default=True, alias="delay_before",
-        description="Time between switching to sending and the first bit, in whole milliseconds.",
+        description="Delay between enabling the transmitter and the first bit, in whole milliseconds.",
     )  # fmt: skip
     delay_after_ns: Annotated[int, Duration("0s", "100ms")] = Field(
         "0s", validate_default=True, alias="delay_after",
-        description="Time between the last bit and switching back, in whole milliseconds.",
+        description="Delay between the last bit and disabling the transmitter, in whole milliseconds.",
     )  # fmt: skip
     receive_during_send: bool = Field(
         False,
         description="Keep the receiver on while sending. Set echo, too, because the sent bytes are then "
         "received.",
     )
-    terminate: bool = Field(False, description="Switch on the port's own termination resistor.")
+    terminate: bool = Field(False, description="Enable the port's built-in termination resistor.")
 
     def problems(self) -> Iterable[Problem]:
         for key in ("delay_before", "delay_after"):
             delay_ns = getattr(self, f"{key}_ns")
             if delay_ns % 1_000_000:
-                yield Problem((key,), duration_text(delay_ns), "whole milliseconds, as the kernel takes them")
+                yield Problem(
+                    (key,), duration_text(delay_ns), "whole milliseconds, which the kernel requires"
+                )

@@ -82,18 +82,18 @@ class Links:
         if isinstance(model, ServerLink) and model.attributes:
             key_position = locate(node, ("attributes",), position)
             self._faults.add(
-                (key_position, "attributes of a server", "attributes of links that have devices")
+                (key_position, "attributes on a server link", "attributes only on links that have devices")
             )
-        if (lack := model.lacks()) is not None:
-            model_errors, expected = lack
-            expected += "; this link and its devices are left out"
+        if (missing := model.lacks()) is not None:
+            model_errors, expected = missing
+            expected += "; this link and its devices are skipped"
             self._faults.leave_out((locate(node, ("driver",), position), model_errors, expected))
             self._unusable.add(str(name))
             return
         model = with_files(model, node, position, self._faults)
         spec = LinkSpec(name=str(name), driver=driver, model=model, path=("links", str(name)))
         key_position = locate(node, (model.wire_key(),), position)
-        if self._own(spec, key_position, advice="one link for one wire") and not model_errors:
+        if self._own(spec, key_position, advice="one link per connection or port") and not model_errors:
             self.specs[spec.name] = spec
 
     def _is_unusable(self, node: Node) -> bool:
@@ -102,8 +102,10 @@ class Links:
         name = None if kind is None else plain(kind)
         if kind is None or not isinstance(name, str) or name not in self._kinds.unusable:
             return False
-        found = f"driver '{name}', which cannot be used: {self._kinds.unusable[name]}"
-        self._faults.leave_out((kind.place, found, "one that loads: this link and its devices are left out"))
+        problem = f"driver '{name}', which cannot be used: {self._kinds.unusable[name]}"
+        self._faults.leave_out(
+            (kind.place, problem, "a driver that loads: this link and its devices are skipped")
+        )
         return True
 
     def _model_of(self, driver: str, node: Node) -> type[Model]:
@@ -119,7 +121,7 @@ class Links:
             return True
         first = self._owners.setdefault(wire, position)
         if first != position:
-            self._faults.add((position, f"a second owner of the wire {wire}", f"{advice} (first: {first})"))
+            self._faults.add((position, f"a second link that uses {wire}", f"{advice} (first: {first})"))
         return first == position
 
     def of_device(self, name: str, position: FilePosition, node: Mapping) -> LinkOfDevice | None:
@@ -127,7 +129,8 @@ class Links:
         link, host = node.items.get("link"), node.items.get("host")
         if link is not None and host is not None:
             self._faults.add(
-                (node.places["host"], "host beside link", "one of them: a link has its own host"), device=name
+                (node.places["host"], "both host and link", "only one of them: a link has its own host"),
+                device=name,
             )
             return None
         if link is not None:
@@ -140,8 +143,8 @@ class Links:
                 position,
                 f"neither link nor host in device {name}",
                 (
-                    f"link: {link_choices}; or host: of the device; or tags with expr: alone, calculated "
-                    "from others"
+                    f"link: {link_choices}; or host: with the device's address; or only calculated "
+                    "tags (expr:)"
                 ),
             )
         )
@@ -158,8 +161,8 @@ class Links:
         if spec is not None and spec.is_server:
             servers = {name for name, spec in self.specs.items() if spec.is_server}
             clients = [name for name in self._drivers if name not in servers]
-            found = f"the link {link}, which is a server and has no devices"
-            self._faults.add((position, found, one_of(clients)), device=device)
+            problem = f"the link {link}, which is a server and has no devices"
+            self._faults.add((position, problem, one_of(clients)), device=device)
             return LinkOfDevice(link, driver, is_sound=False)
         return LinkOfDevice(link, driver, is_sound=spec is not None) if driver else None
 
@@ -167,22 +170,24 @@ class Links:
         driver = self._kinds.implicit_driver
         link = LinkOfDevice(device, driver, is_sound=False)
         if driver in self._kinds.unusable:
-            found = f"host, which needs driver '{driver}': {self._kinds.unusable[driver]}"
-            self._faults.leave_out((host.place, found, "one that loads: this device is left out"))
+            problem = f"host, which needs driver '{driver}': {self._kinds.unusable[driver]}"
+            self._faults.leave_out((host.place, problem, "a driver that loads: this device is skipped"))
             self.left_out.add(device)
             return link
         if device in self._drivers:
-            found = f"host in device {device} while there is a link {device}"
-            self._faults.add((node.places["host"], found, f"link: {device}, or another name"), device=device)
+            problem = f"host in device {device}, but a link named {device} exists"
+            self._faults.add(
+                (node.places["host"], problem, f"link: {device}, or another name"), device=device
+            )
             return link
         model_type = self._kinds.drivers[driver].link
         model, errors = validate(model_type, node, model_type.implicit(driver, plain(host)), host.place)
-        for _, found, expected in errors:
-            self._faults.add((host.place, found, expected), device=device)
+        for _, problem, expected in errors:
+            self._faults.add((host.place, problem, expected), device=device)
         if model is None:
             return link
         spec = LinkSpec(name=device, driver=driver, model=model, path=("devices", device))
-        if not self._own(spec, host.place, advice="a link under links: that these devices name"):
+        if not self._own(spec, host.place, advice="one link under links: that these devices share"):
             return link
         self.specs[device] = spec
         return link._replace(is_sound=True)
@@ -213,8 +218,8 @@ def kind_of(
     if isinstance(value, str) and value in known:
         return value
     if isinstance(value, str) and of_documents is not None and value in of_documents:
-        expected = f"{one_of(known)}; {value} belongs to the sources and destinations of documents"
-        faults.add((kind.place, f"{key} '{value}' at a link", expected))
+        expected = f"{one_of(known)}; {value} is a driver for document sources and destinations"
+        faults.add((kind.place, f"{key} '{value}' in a link", expected))
     else:
         faults.add(
             (
@@ -259,8 +264,8 @@ def _is_unusable(node: Node, kinds: Kinds, errors: Collector) -> bool:
     name = None if kind is None else plain(kind)
     if kind is None or not isinstance(name, str) or name not in kinds.unusable_uplinks:
         return False
-    found = f"kind '{name}', which cannot be used: {kinds.unusable_uplinks[name]}"
-    errors.leave_out((kind.place, found, "one that loads: this uplink and its rules are left out"))
+    problem = f"kind '{name}', which cannot be used: {kinds.unusable_uplinks[name]}"
+    errors.leave_out((kind.place, problem, "a kind that loads: this uplink and its rules are skipped"))
     return True
 
 
@@ -287,7 +292,7 @@ def with_files(model: ModelT, node: Node, position: FilePosition, errors: Collec
 
 
 def named_files(model: Model) -> Iterator[tuple[str, FileRef]]:
-    """Yield each path in a model's own fields, with the mark of its field."""
+    """Yield each file path in a model's direct fields, with the field's `FileRef` annotation."""
     for name, field in type(model).model_fields.items():
         reference, value = file_reference(field), getattr(model, name)
         if reference is not None and value:
@@ -339,9 +344,9 @@ def _check_file(
         if not stat.S_ISREG(mode):
             file_error = position, f"{shown(value)}, which is not a file", expected
         elif not os.access(path, os.R_OK):
-            file_error = position, f"{shown(value)}, which cannot be read", "a file that this user may read"
+            file_error = position, f"{shown(value)}, which cannot be read", "a file that this user can read"
         elif reference.secret and mode & stat.S_IROTH:
-            errors.warn((position, f"the secret {shown(value)} readable by everybody", f"chmod o-rwx {path}"))
+            errors.warn((position, f"the world-readable secret {shown(value)}", f"chmod o-rwx {path}"))
     except OSError as error:
         file_error = position, f"{shown(value)}, which cannot be read ({error.strerror})", expected
     if file_error is not None:

@@ -1,7 +1,7 @@
-"""Load a configuration: every fault in one run, or a `Site`.
+"""Loads a configuration and returns a `Site`, or reports all errors in one run.
 
-site = load(Path("configs/demo"), kinds)          # raises ConfigErrors with all of them
-report = check(Path("configs/demo"), kinds)       # errors and warnings as lines for people
+`load(path, kinds)` raises `ConfigErrors` with all errors. `check(path, kinds)` returns errors and warnings as
+human-readable lines.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ def load(path: Path, kinds: Kinds, *, before: Site | None = None) -> Site:
     if report.site is None:
         raise ConfigErrors(report.errors, report.warnings)
     for line in () if kinds.tried or kinds.instead else report.left_out:
-        _log.warning("a part of the configuration does not run", extra={"reason": line})
+        _log.warning("part of the configuration is skipped", extra={"reason": line})
     return report.site
 
 

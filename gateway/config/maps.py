@@ -30,8 +30,9 @@ from gateway.core.point import Value
 OWN_DIRECTORY: Final = "maps"
 """Directory of a site's own maps, next to its gateway.yaml."""
 FLEET_DIRECTORY: Final = "fleet-maps"
-"""Directory next to gateway.yaml with one link to a folder of maps for each name under which the fleet has
-sent maps.
+"""Directory next to gateway.yaml for maps sent by the fleet.
+
+It has one symbolic link to a folder of maps for each name under which they were sent.
 """
 INSTALLED: Final = "translation_maps"
 SECTIONS: Final = ("map", "template", "cases")
@@ -51,42 +52,51 @@ def installed_maps() -> tuple[Path, ...]:
 class Source(Model):
     """A document or open-source map on which the map is based."""
 
-    title: str = Field(min_length=1, max_length=256, description="Title of what was read.")
-    revision: str | None = Field(None, max_length=128, description="Its revision, date or commit.")
-    address: str = Field(min_length=1, max_length=512, description="Where it can be read.")
-    used_for: str | None = Field(None, max_length=512, description="What of the map is from there.")
+    title: str = Field(min_length=1, max_length=256, description="Title of the reference.")
+    revision: str | None = Field(
+        None, max_length=128, description="Revision, date or commit of the reference."
+    )
+    address: str = Field(min_length=1, max_length=512, description="Where the reference can be found.")
+    used_for: str | None = Field(
+        None, max_length=512, description="The parts of the map that are based on this reference."
+    )
 
 
 class MapSection(Model):
     """Metadata of a device map."""
 
-    driver: Name = Field(description="Kind of the driver whose devices it describes.")
-    maker: str = Field(min_length=1, max_length=128, description="Who makes the device.")
-    model: str = Field(min_length=1, max_length=128, description="Its model or models.")
-    sources: list[Source] = Field(description="What was read for it; nothing in it is from anywhere else.")
+    driver: Name = Field(description="The driver for the devices that the map describes.")
+    maker: str = Field(min_length=1, max_length=128, description="Manufacturer of the device.")
+    model: str = Field(min_length=1, max_length=128, description="Model or models of the device.")
+    sources: list[Source] = Field(description="All references on which the map is based.")
     checked: Literal["one source", "two sources"] = Field(
-        description="two sources: every address and type stands in two of them; one source: some in one only."
+        description="two sources: every address and type is confirmed by two references; one source: some "
+        "appear in only one."
     )
-    notes: list[str] = Field(default_factory=list, description="What one must know to use it.")
+    notes: list[str] = Field(default_factory=list, description="Notes for users of the map.")
 
     def problems(self) -> Iterable[Problem]:
         if not self.sources:
-            yield Problem(("sources",), "no source", "what was read for it: [{title: …, address: …}]")
+            yield Problem(("sources",), "no source", "the references used: [{title: …, address: …}]")
         if self.checked == "two sources" and len(self.sources) == 1:
-            yield Problem(("checked",), "two sources with one listed", "one source, or the other one too")
+            yield Problem(
+                ("checked",),
+                "checked: two sources with only one source listed",
+                "checked: one source, or a second source",
+            )
 
 
 class Expected(Model):
     """The expected value and quality of a tag. The short form is just the value, with good quality."""
 
-    value: int | float | str | bool | None = Field(description="The value; nothing where there is none.")
-    quality: str = Field("good", description="The quality as it is shown, such as bad/invalid.")
+    value: int | float | str | bool | None = Field(description="The value, or null if there is none.")
+    quality: str = Field("good", description="The quality as displayed, such as bad/invalid.")
 
 
 class CommandOf(Model):
     """A command to a tag."""
 
-    tag: Name = Field(description="The tag that is written.")
+    tag: Name = Field(description="The tag to write.")
     value: int | float | str | bool = Field(description="The value, in the tag's unit.")
 
 
@@ -122,29 +132,38 @@ Frame = Annotated[Any, PlainValidator(_frame)]
 class Case(Model):
     """A test case: device data and the expected values, or a command and the expected requests."""
 
-    name: str = Field(min_length=1, max_length=256, description="What the case shows.")
+    name: str = Field(min_length=1, max_length=256, description="Name that describes what the case tests.")
     example: Literal["document", "computed"] = Field(
-        description="document: the numbers stand in a source; computed: they were made from its rules."
+        description="document: the numbers are taken from a reference; computed: they were derived from the "
+        "reference's rules."
     )
-    source: str | None = Field(None, max_length=256, description="Where in which source the numbers stand.")
+    source: str | None = Field(
+        None, max_length=256, description="The reference, and the location in it, that the numbers come from."
+    )
     given: dict[str | int, Annotated[Any, PlainValidator(given_data)]] = Field(
-        default_factory=dict, description="Address → what the device has there."
+        default_factory=dict, description="Address → raw data of the device at that address."
     )
     expect: dict[Name, Annotated[Any, PlainValidator(expected_value)]] = Field(
-        default_factory=dict, description="Tag → its value, or {value, quality}."
+        default_factory=dict, description="Tag → expected value, or {value, quality}."
     )
     command: CommandOf | None = Field(None, description="A command, instead of `expect`.")
     sent: list[Frame] = Field(
-        default_factory=list, description="The requests that carry the command out, without framing."
+        default_factory=list, description="The expected requests that execute the command, without framing."
     )
-    refused: str | None = Field(None, min_length=1, description="Words in the reason for refusing it.")
+    refused: str | None = Field(
+        None, min_length=1, description="Text that the reason for rejecting the command must contain."
+    )
 
     def problems(self) -> Iterable[Problem]:
         if (self.command is None) == (not self.expect):
-            found = "expect and command" if self.expect else "neither expect nor command"
-            yield Problem(("name",), found, "one of them")
+            problem = "both expect and command" if self.expect else "neither expect nor command"
+            yield Problem(("name",), problem, "exactly one of them")
         if self.command is not None and bool(self.sent) == (self.refused is not None):
-            yield Problem(("command",), "a command", "sent: the requests, or refused: the reason")
+            yield Problem(
+                ("command",),
+                "a command with a missing or conflicting expected result",
+                "either sent: the requests, or refused: the reason",
+            )
         if self.command is None and (self.sent or self.refused):
             yield Problem(("name",), "sent or refused without command", "command: {tag: NAME, value: VALUE}")
 
@@ -249,8 +268,14 @@ class Maps:
             if path is None:
                 continue
             if name in all_templates.items:
-                found = f"template {name}, which hides the map {path}"
-                errors.warn((all_templates.places[name], found, "another name, or the map itself"))
+                problem = f"template {name}, which shadows the map {path}"
+                errors.warn(
+                    (
+                        all_templates.places[name],
+                        problem,
+                        "another name, or no template so that the map is used",
+                    )
+                )
                 continue
             map_file = read_map(path, errors, self._sources)
             if path.is_relative_to(self._directories[0]):

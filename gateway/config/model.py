@@ -25,13 +25,13 @@ PLACEHOLDERS: Final = ("site", "gateway", "device", "tag", "link", "template", "
 
 def _of_users_own(name: str) -> str:
     if name in PLACEHOLDERS:
-        raise fault(f"the attribute '{name}'", f"a name of your own, none of {', '.join(PLACEHOLDERS)}")
+        raise fault(f"the attribute '{name}'", f"a custom name other than {', '.join(PLACEHOLDERS)}")
     return name
 
 
 def _for_topics(text: str) -> str:
     if any(character in text for character in "+#\0"):
-        raise fault(shown(text), "text that can stand in a topic, without + and #")
+        raise fault(shown(text), "text that is valid in a topic, without + and #")
     return text
 
 

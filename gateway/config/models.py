@@ -1,4 +1,4 @@
-"""The models of the sections. The descriptions of fields are the source of the manual and of the schema."""
+"""Models of the configuration sections. Their field descriptions are used in the manual and the schema."""
 
 from __future__ import annotations
 
@@ -24,7 +24,9 @@ def _zone_name(value: object) -> str:
     except (OSError, ValueError):  # ZoneInfoNotFoundError is a KeyError
         raise fault(shown(value), "a time zone such as Europe/Berlin") from None
     except KeyError:
-        raise fault(shown(value), "a time zone such as Europe/Berlin, which this machine knows") from None
+        raise fault(
+            shown(value), "a time zone that is installed on this machine, such as Europe/Berlin"
+        ) from None
     return text
 
 
@@ -39,11 +41,13 @@ class GatewaySection(Model):
     )
     site: Name | None = Field(None, description="Name of the site; `{site}` in topics.")
     time_zone: TimeZone | None = Field(
-        None, description="Zone of days and months, such as Europe/Berlin. Default: that of this machine."
+        None,
+        description="Time zone for day and month boundaries, such as Europe/Berlin. Default: the system's "
+        "time zone.",
     )
     attributes: Attributes = Field(
         default_factory=dict,
-        description="Names of your own for topics and `where`. They apply to everything in this gateway.",
+        description="Custom attributes for topics and `where`. They apply to everything in this gateway.",
     )
 
 
@@ -51,11 +55,11 @@ class HttpCaller(Model):
     """A program that may send commands over HTTP."""
 
     token_file: Annotated[str, FileRef(secret=True)] = Field(
-        description="File with the token by which the program is recognised, as `openssl rand -hex 32` makes "
-        "it."
+        description="File that contains the program's authentication token, such as the output of `openssl "
+        "rand -hex 32`."
     )
     match: Patterns = Field(
-        ("*/*",), description="Patterns of device/tag. The program may set the writable tags among these."
+        ("*/*",), description="Patterns of device/tag. The program may write to the matching writable tags."
     )
     where: dict[str, Patterns] = Field(
         default_factory=dict, description="Attributes that the tags must have, as in `publish`."
@@ -68,11 +72,11 @@ class HttpSection(Model):
     listen: Annotated[HostPort, Host(port_low=0)] = Field(
         "127.0.0.1:8080",
         validate_default=True,
-        description="Address and port to listen on; port 0 takes any free one.",
+        description="Address and port to listen on; port 0 selects any free port.",
     )
     commands: dict[Name, HttpCaller] = Field(
         default_factory=dict,
-        description="Names of programs that may send commands. Default: nobody may.",
+        description="Names of the programs that may send commands. Default: none.",
     )
 
 
@@ -80,10 +84,12 @@ class ScanSection(Model):
     """A scan class. Its short form is only the value of `every`."""
 
     every_ns: Annotated[int, Duration("10ms", "7d")] = Field(
-        alias="every", description="Time between two scans."
+        alias="every", description="Interval between scans."
     )
     spread: bool = Field(
-        False, description="Distribute the devices of this class evenly over the time, to even out the load."
+        False,
+        description="Spread the scans of this class's devices evenly over the interval, to even out "
+        "the load.",
     )
 
 
@@ -91,15 +97,17 @@ class Demote(Model):
     """When a device is considered offline, and how often it is retried."""
 
     after: int = Field(
-        3, ge=1, le=1000, description="After this many failures in a row the device counts as gone."
+        3,
+        ge=1,
+        le=1000,
+        description="Number of consecutive failures after which the device is considered offline.",
     )
     retry_ns: Annotated[int, Duration("100ms", "1d")] = Field(
         "30s",
         validate_default=True,
         alias="retry",
-        description="Shortest time between attempts while the device is gone. All devices that are gone "
-        "take at most 1/30 of their link's time; if there are many, they are asked less "
-        "often.",
+        description="Minimum interval between retries while the device is offline. Offline devices together "
+        "use at most 1/30 of their link's time; if there are many, they are retried less often.",
     )
 
 
@@ -109,12 +117,12 @@ class Link(Model):
     driver: str = Field(description="The protocol of the link.")
     attributes: Attributes = Field(
         default_factory=dict,
-        description="Names of your own for topics and `where`. They apply to all devices on the link.",
+        description="Custom attributes for topics and `where`. They apply to all devices on the link.",
     )
     timestamps: Literal["device", "gateway"] = Field(
         "device",
-        description="Which time values get. device: the device's, where it gives one. gateway: the time of "
-        "their arrival, for devices whose clock is wrong.",
+        description="Source of the values' timestamps. device: the device's timestamp, if it provides one. "
+        "gateway: the time of arrival, for devices whose clock is wrong.",
     )
 
     def wire(self) -> str | None:
@@ -153,11 +161,12 @@ class Link(Model):
 class ServerLink(Link):
     """Settings common to all links on which the gateway is the server."""
 
-    role: Literal["server"] = Field(description="server: others connect and read points of the gateway.")
+    role: Literal["server"] = Field(description="server: clients connect to the gateway and read its points.")
 
-    timestamps: ClassVar[Literal["device"]] = "device"  # type: ignore[misc]  # not configurable: a server does not read devices
+    # not configurable: a server does not read devices
+    timestamps: ClassVar[Literal["device"]] = "device"  # type: ignore[misc]
 
-    guard: ClassVar[str] = "transport: tls, or allow: with who may connect"
+    guard: ClassVar[str] = "transport: tls, or allow: with the permitted clients"
     """The keys that restrict who can connect, for the warning about open servers."""
 
     records_events: ClassVar[bool] = False
@@ -179,10 +188,10 @@ class EventServerLink(ServerLink):
     """
 
     report: Report = Field(
-        default_factory=defaults(Report), description="Which changes are events for the clients."
+        default_factory=defaults(Report), description="Which changes are reported to clients as events."
     )
     buffer: Buffer = Field(
-        default_factory=defaults(Buffer), description="What is kept while clients are down."
+        default_factory=defaults(Buffer), description="Buffering of events while clients are disconnected."
     )
 
     def takers(self) -> tuple[str, ...]:
@@ -201,8 +210,8 @@ class EventServerLink(ServerLink):
     def problems(self) -> Iterable[Problem]:
         yield from (Problem(("report", *p.path), p.found, p.expected) for p in self.report.problems())
         if self.buffer.replay.live_first:
-            expected = "no live_first: clients take the last event of a point for its state"
-            yield Problem(("buffer", "replay", "live_first"), "live_first at a server", expected)
+            expected = "no live_first: clients treat the last event of a point as its current state"
+            yield Problem(("buffer", "replay", "live_first"), "live_first on a server", expected)
 
 
 class Exposed(Model):
@@ -212,7 +221,8 @@ class Exposed(Model):
         None,
         min_length=1,
         max_length=1000,
-        description="Calculates what is shown from the tag's `value`: `value / 60`. See tags.md.",
+        description="Expression that calculates the exposed value from the tag's `value`: `value / 60`. See "
+        "tags.md.",
     )
     result: Literal["float", "int", "bool", "string"] | None = Field(
         None, description="Type of the result of `expr`. Default: float."
@@ -224,7 +234,7 @@ class Exposed(Model):
         0,
         ge=-65_535,
         le=65_535,
-        description="How much the address grows from one point to the next, if a pattern matches several.",
+        description="Address increment from one point to the next, if a pattern matches several.",
     )
 
     @classmethod
@@ -244,7 +254,7 @@ class Exposed(Model):
 
     @property
     def is_switch(self) -> bool:
-        """Whether clients see a switch instead of a number, whatever the type of the tag."""
+        """Whether clients see a binary state instead of a number, whatever the type of the tag."""
         return False
 
     @property
@@ -277,22 +287,27 @@ class Exposure(Model):
 
 
 class Device(Model):
-    """The keys that devices of all drivers share. `tags`, `defaults` and `use` are merged before this."""
+    """The keys that devices of all drivers share.
 
-    link: Name | None = Field(None, description="Name of the link that leads to the device.")
+    `tags`, `defaults` and `use` are merged before validation.
+    """
+
+    link: Name | None = Field(None, description="Name of the link through which the device is reached.")
     host: Text | None = Field(
-        None, description="Address of a device that has a connection of its own, instead of a link."
+        None, description="Address of a device that has a dedicated connection, instead of `link`."
     )
     attributes: Attributes = Field(
         default_factory=dict,
-        description="Names of your own for topics and `where`: `{area: hall1}` gives `{area}`.",
+        description="Custom attributes for topics and `where`: `{area: hall1}` defines `{area}`.",
     )
     timestamps: Literal["device", "gateway"] | None = Field(
-        None, description="Which time its values get: device or gateway. Default: as its link."
+        None, description="Source of the values' timestamps: device or gateway. Default: the link's setting."
     )
-    demote: Demote = Field(default_factory=defaults(Demote), description="When the device counts as gone.")
+    demote: Demote = Field(
+        default_factory=defaults(Demote), description="When the device is considered offline."
+    )
     alarm: DeviceAlarm | None = Field(
-        None, description="An alarm if the device says nothing: `{silent: 1m}`. See alarms.md."
+        None, description="Raises an alarm if the device sends no data: `{silent: 1m}`. See alarms.md."
     )
 
     def problems(self) -> Iterable[Problem]:
@@ -395,20 +410,22 @@ class CommandPolicy(Model):
     ttl_ns: Annotated[int, Duration("100ms", "1h")] | None = Field(
         None,
         alias="ttl",
-        description="Highest age of a command. Commands whose age is unknown are refused. Default: no limit.",
+        description="Maximum age of a command. Commands whose age is unknown are rejected. Default: "
+        "no limit.",
     )
     age_proof: Literal["issue_time", "live_delivery"] = Field(
         "issue_time",
-        description="How a command shows its age if there is a ttl. issue_time: by its t, while the "
-        "gateway's clock is synchronised; live_delivery: also by an MQTT 5 message expiry "
-        "that is not above the ttl.",
+        description="How a command's age is established if there is a ttl. issue_time: from its t field, "
+        "while the gateway's clock is synchronised; live_delivery: also from an MQTT 5 message expiry that "
+        "does not exceed the ttl.",
     )
     offline: Literal["reject"] = Field(
-        "reject", description="Commands to a device that is gone are rejected, never stored."
+        "reject", description="Commands to an offline device are rejected, never stored."
     )
     dedupe: Literal["id", "none"] = Field(
         "id",
-        description="id: a command with a known id gets the earlier answer and is not carried out again.",
+        description="id: a command with a previously seen id receives the earlier response and is not "
+        "executed again.",
     )
 
 
@@ -416,13 +433,13 @@ class Commands(Model):
     """A command rule: the topics for commands and for their responses."""
 
     match: Patterns = Field(
-        ("*/*",), description="Patterns of device/tag. The writable tags among these take commands."
+        ("*/*",), description="Patterns of device/tag. The matching writable tags accept commands."
     )
     where: dict[str, Patterns] = Field(
         default_factory=dict, description="Attributes that the tags must have, as in `publish`."
     )
     rename: dict[str, dict[str, TopicText]] = Field(
-        default_factory=dict, description="Their names in the topics, as in `publish`."
+        default_factory=dict, description="Names to use in the topics, as in `publish`."
     )
     uplink: Name = Field(description="Name of the uplink.")
     topic: Text = Field(
@@ -432,7 +449,7 @@ class Commands(Model):
         "which has its own topics.",
     )
     reply: Text | None = Field(
-        None, min_length=1, description="Topic of the answers, which are JSON. Default: no answers."
+        None, min_length=1, description="Topic of the responses, which are JSON. Default: no responses."
     )
     format: Literal["json", "msgpack", "cbor", "senml", "senml-cbor", "raw"] = Field(
         "json",
@@ -441,15 +458,15 @@ class Commands(Model):
     )
     binary: Binary | None = Field(None, description="For raw: numbers as bytes, as in `publish`.")
     qos: Literal[0, 1] = Field(
-        1, description="MQTT quality of service of the subscription and of the answers."
+        1, description="MQTT quality of service of the subscription and of the responses."
     )
     when: Literal["always", "leading"] = Field(
         "always",
         description="leading: if several gateways of a cluster receive these commands, only the leader "
-        "carries them out and answers.",
+        "executes them and responds.",
     )
     rule: CommandPolicy = Field(
-        default_factory=defaults(CommandPolicy), description="Which commands are refused."
+        default_factory=defaults(CommandPolicy), description="Which commands are rejected."
     )
 
     def problems(self) -> Iterable[Problem]:
@@ -459,4 +476,8 @@ class Commands(Model):
             text = getattr(self, key)
             missing = [name for name in ("{device}", "{tag}") if text and name not in text]
             if missing:
-                yield Problem((key,), f"a topic without {' and '.join(missing)}", "{device} and {tag} in it")
+                yield Problem(
+                    (key,),
+                    f"a topic without {' and '.join(missing)}",
+                    "a topic that contains {device} and {tag}",
+                )

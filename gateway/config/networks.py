@@ -21,7 +21,7 @@ def read_network(value: object) -> Network:
     try:
         return ipaddress.ip_network(value if isinstance(value, str) else "")
     except ValueError as error:
-        hint = " (bits of the host are set)" if "host bits" in str(error) else ""
+        hint = " (host bits are set)" if "host bits" in str(error) else ""
         raise fault(f"{shown(value)}{hint}", _EXPECTED) from None
 
 

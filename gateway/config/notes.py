@@ -30,15 +30,15 @@ def noted_of(rules: Iterable[ExposeRule]) -> Iterator[NotedEvent]:
     Names are derived from the exposed point, so that queued events keep their meaning after a reload. They
     are numbered if a server exposes a point several times.
     """
-    times: Counter[tuple[str, str]] = Counter()
+    occurrences: Counter[tuple[str, str]] = Counter()
     for rule in rules:
         device = f"{INNER}server {rule.model.server}"
         for exposed in rule.points:
             for event_kind in exposed.model.notes:
                 tag = f"{exposed.point.name} {event_kind}"
-                times[device, tag] += 1
-                if times[device, tag] > 1:
-                    tag = f"{tag} {times[device, tag]}"
+                occurrences[device, tag] += 1
+                if occurrences[device, tag] > 1:
+                    tag = f"{tag} {occurrences[device, tag]}"
                 point = Point(
                     device=device,
                     tag=tag,

@@ -40,7 +40,7 @@ def loaded(label: str, load: Callable[[], T]) -> T:
     try:
         return load()
     except (Exception, SystemExit) as error:
-        raise PluginFault(f"{label} does not load: {type(error).__name__}: {error}") from error
+        raise PluginFault(f"{label} failed to load: {type(error).__name__}: {error}") from error
 
 
 def loaded_plugin(label: str, load: Callable[[], object], expected: type[PluginT], contract: int) -> PluginT:
@@ -52,7 +52,7 @@ def loaded_plugin(label: str, load: Callable[[], object], expected: type[PluginT
     if plugin.contract != contract:
         kind = name.removesuffix("Plugin").lower()
         raise PluginFault(
-            f"{label} is for version {plugin.contract} of the {kind} contract, expected {contract}: "
-            "install the version of it that fits this gateway"
+            f"{label} is for version {plugin.contract} of the {kind} contract, expected {contract}: install "
+            "a version that is compatible with this gateway"
         )
     return plugin

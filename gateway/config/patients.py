@@ -22,7 +22,7 @@ class PatientsSection(Model):
     """Assignment of patients to devices, for maps that produce patient results."""
 
     adt: list[Name] | Name = Field(
-        description="Sources of messages about admissions, transfers and discharges (ADT): a name, or a list."
+        description="Sources of admission, transfer and discharge (ADT) messages: a name, or a list."
     )
     beds: dict[str, Devices] = Field(
         min_length=1,
@@ -30,8 +30,8 @@ class PatientsSection(Model):
     )
     assign: Literal["confirmed", "adt"] = Field(
         "confirmed",
-        description="confirmed: a device measures a patient once somebody at the bed has confirmed it; adt: "
-        "as soon as an ADT message puts the patient into the bed.",
+        description="confirmed: a device is assigned to a patient after staff at the bed confirm it; adt: as "
+        "soon as an ADT message places the patient in the bed.",
     )
 
     @property
@@ -45,5 +45,7 @@ class PatientsSection(Model):
             for device in devices:
                 if seen.setdefault(device, bed) != bed:
                     yield Problem(
-                        ("beds", bed), f"{device}, which stands at {seen[device]}", "each device at one bed"
+                        ("beds", bed),
+                        f"{device}, which is already at bed {seen[device]}",
+                        "each device at only one bed",
                     )

@@ -76,18 +76,21 @@ class Report(Model):
     )
     min_ns: Annotated[int, Duration(high="1d")] = Field(
         "0s", validate_default=True, alias="min",
-        description="Shortest time between two reports of a tag. A change in between is sent at its end.",
+        description="Minimum interval between two reports of a tag. A change during the interval is sent "
+        "when it ends.",
     )  # fmt: skip
     heartbeat_ns: Annotated[int, Duration(high="7d")] = Field(
         "0s",
         validate_default=True,
         alias="heartbeat",
-        description="Send each tag at least this often, also without a change; 0s: never.",
+        description="Send each tag at least this often, even if it has not changed; 0s: no heartbeat.",
     )
 
     def problems(self) -> Iterable[Problem]:
         if self.on == "scan" and self.heartbeat_ns:
-            yield Problem(("heartbeat",), "heartbeat with on: scan", "no heartbeat, as every scan is sent")
+            yield Problem(
+                ("heartbeat",), "heartbeat with on: scan", "no heartbeat, because every scan is sent"
+            )
         if 0 < self.heartbeat_ns < self.min_ns:
             yield Problem(("heartbeat",), "heartbeat shorter than min", "min at or below heartbeat")
 
@@ -95,17 +98,18 @@ class Report(Model):
 class PublishReport(Report):
     """The `report` settings of a publish rule."""
 
-    on: Literal["change", "scan", "bend"] = Field(  # type: ignore[assignment]  # adds "bend" to the base class's values
+    # adds "bend" to the base class's values
+    on: Literal["change", "scan", "bend"] = Field(  # type: ignore[assignment]
         "change",
         description="change: values that changed by more than their deadband, or whose quality changed; "
-        "scan: every value; bend: only corners, so that straight lines between them are never further from "
-        "what was read than the deadband. See slow-lines.md.",
+        "scan: every value; bend: only the corner points, chosen so that straight lines between them never "
+        "deviate from the values read by more than the deadband. See slow-lines.md.",
     )
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.on == "bend" and self.min_ns:
-            yield Problem(("min",), "min with on: bend", "no min, as corners are few")
+            yield Problem(("min",), "min with on: bend", "no min, because bend already sends few values")
 
 
 class Replay(Model):
@@ -118,7 +122,8 @@ class Replay(Model):
     share: Annotated[float, Percent()] = Field(
         "30%",
         validate_default=True,
-        description="Share of the messages that the backlog gets while there are new values.",
+        description="Share of the messages that is used for the backlog while new values are also "
+        "being sent.",
     )
 
 
@@ -128,10 +133,12 @@ class AlarmBuffer(Model):
     keep_ns: Annotated[int, Duration("1s")] | None = Field(
         None,
         alias="keep",
-        description="Longest time that undelivered alarms are kept. Default: the buffer's.",
+        description="Maximum time that undelivered alarms are kept. Default: the buffer's setting.",
     )
     max_bytes: Annotated[int, Size("1MB")] | None = Field(
-        None, alias="max", description="Most disk space for undelivered alarms. Default: the buffer's."
+        None,
+        alias="max",
+        description="Maximum disk space for undelivered alarms. Default: the buffer's setting.",
     )
 
 
@@ -142,12 +149,12 @@ class Buffer(Model):
         "7d",
         validate_default=True,
         alias="keep",
-        description="Longest time that undelivered values are kept. Time without power does not count.",
+        description="Maximum time that undelivered values are kept. Time without power does not count.",
     )
     # Limit (Journal): Undelivered values of one buffer.
     # Beyond: Depends on `full`. By default, the oldest values are dropped and counted.
     max_bytes: Annotated[int, Size("1MB")] = Field(
-        "1GB", validate_default=True, alias="max", description="Most disk space for undelivered values."
+        "1GB", validate_default=True, alias="max", description="Maximum disk space for undelivered values."
     )
     alarms: AlarmBuffer = Field(
         default_factory=defaults(AlarmBuffer), description="Separate limits for alarms."
@@ -155,15 +162,15 @@ class Buffer(Model):
     full: Literal["drop_oldest", "block", "thin"] = Field(
         "drop_oldest",
         description="What happens when the buffer is full. drop_oldest: the oldest values are dropped and "
-        "counted; block: reading pauses; thin: every second value of the whole outage is "
-        "removed, then every second of the rest, and so on. Changes of quality and events are "
-        "kept, and messages say how many values are missing.",
+        "counted; block: reading pauses; thin: every second value of the whole outage is removed, then every "
+        "second remaining value, and so on. Quality changes and events are kept, and messages report how "
+        "many values are missing.",
     )
     durability: Literal["always", "spill"] = Field(
         "always",
         description="always: every value is written to disk; spill: only values that the uplink does not "
-        "acknowledge within a second, to spare SD cards. A power cut then loses the others. "
-        "Alarms are always written.",
+        "acknowledge within a second, to reduce wear on SD cards. A power cut then loses the others. Alarms "
+        "are always written.",
     )
     replay: Replay = Field(
         default_factory=defaults(Replay), description="How a backlog is sent after an outage."
@@ -171,11 +178,11 @@ class Buffer(Model):
 
 
 class Publish(Model):
-    """One rule: which tags go to which topic, and how. Every matching rule applies."""
+    """A publish rule: which tags go to which topic, and in what format. Every matching rule applies."""
 
     match: Patterns = Field(
         ("*/*",),
-        description="Patterns of device/tag. `*` is any text within one part; `!` in front excludes.",
+        description="Patterns of device/tag. `*` matches any text within one part; a leading `!` excludes.",
     )
     where: dict[str, Patterns] = Field(
         default_factory=dict,
@@ -184,81 +191,81 @@ class Publish(Model):
     )
     rename: dict[str, dict[str, TopicText]] = Field(
         default_factory=dict,
-        description="The receiver's names, in topics and payloads: `{tag: {speed: n1}, device: {pump-07: "
-        "P7}}`; also for attributes.",
+        description="Names that the receiver expects in topics and payloads: `{tag: {speed: n1}, device: "
+        "{pump-07: P7}}`. Attributes can be renamed too.",
     )
     uplink: Name = Field(description="Name of the uplink.")
     topic: Text = Field(
         "",
         min_length=1,
-        description="Topic; with {tag} there is one message for each value, without it one for each scan "
-        "of a device. Required, except for Sparkplug, which has its own topics.",
+        description="Topic. With {tag}, one message is sent per value; without it, one per scan of a device. "
+        "Required, except for Sparkplug, which has its own topics.",
     )
     format: Literal["json", "msgpack", "cbor", "influx", "senml", "senml-cbor", "template", "raw"] = Field(
         "json",
-        description="json, msgpack, cbor: an object with `fields`; influx: line protocol; senml, "
-        "senml-cbor: RFC 8428; template: a text of your own; raw: only the value.",
+        description="json, msgpack, cbor: an object with `fields`; influx: line protocol; senml, senml-cbor: "
+        "RFC 8428; template: custom text; raw: only the value.",
     )
     template: str = Field(
         "",
         max_length=16_384,
-        description="For template: the text, in Jinja's language. See publishing.md.",
+        description="For template: the Jinja template. See publishing.md.",
     )
     binary: Binary | None = Field(
         None, description="For raw: numbers as bytes of this type; be: high byte first, le: low byte first."
     )
     base_name: Text = Field(
         "{gateway}/{device}/",
-        description="For senml: text in front of the names of tags. It may contain the same names as a "
-        "topic.",
+        description="For senml: prefix of the tag names. It may contain the same placeholders as a topic.",
     )
     measurement: Text = Field(
         "{device}",
         min_length=1,
-        description="For influx: the measurement. It may contain the same names as a topic.",
+        description="For influx: the measurement. It may contain the same placeholders as a topic.",
     )
     tags: dict[
         Annotated[str, Field(min_length=1, max_length=64)],
         Literal["device", "tag", "unit", "site", "gateway", "quality"],
     ] = Field(
         default_factory=dict,
-        description="For influx: names of its tags and their sources; tag, unit and quality only with "
+        description="For influx: names of the InfluxDB tags and their sources. tag, unit and quality require "
         "{tag} in the topic.",
     )
     nest: bool = Field(
         False,
-        description="Whether dots in a tag's name make a path: `motor.speed` and `motor.temp` become "
-        "`{motor: {speed: …, temp: …}}`.",
+        description="Whether dots in a tag's name create nested objects: `motor.speed` and `motor.temp` "
+        "become `{motor: {speed: …, temp: …}}`.",
     )
     fields: dict[Annotated[str, Field(min_length=1, max_length=64)], Source] = Field(
         default_factory=lambda: dict(DEFAULT_FIELDS),
-        description="Names in the message and their sources. Default of influx and senml: `{v: value, q: "
-        "quality, ts: time_origin}`.",
+        description="Field names in the message and their sources. Default for influx and senml: `{v: value, "
+        "q: quality, ts: time_origin}`.",
     )  # fmt: skip
     time: Literal["ms", "ns", "rfc3339"] = Field(
-        "ms", description="Format of times: a number since 1970 UTC, or text. Default of influx: ns."
+        "ms", description="Timestamp format: a number since 1970 UTC, or text. Default for influx: ns."
     )
     qos: Literal[0, 1] | None = Field(None, description="MQTT quality of service. Default: the uplink's.")
     retain: bool = Field(False, description="Whether the broker keeps the last message for new subscribers.")
     home_assistant: bool = Field(
         False,
-        description="Whether the tags appear in Home Assistant by themselves. See publishing.md.",
+        description="Whether Home Assistant discovers the tags automatically. See publishing.md.",
     )
     report: PublishReport = Field(
         default_factory=defaults(PublishReport), description="Which of the values read are sent."
     )
     traffic: Name | None = Field(
         None,
-        description="Class of `traffic` of the uplink, by which rules share its line. See slow-lines.md.",
+        description="The rule's traffic class, from the uplink's `traffic`. Classes determine how rules "
+        "share the bandwidth. See slow-lines.md.",
     )
     on_slow_line: OnSlowLine | None = Field(
         None,
-        description="What happens while the line is slow, or its budget will not last. wait: values wait on "
-        "disk; `{min: 1m}`: each tag is sent at most so often. Alarms and events are always sent. Default: "
-        "nothing.",
+        description="What happens while the network link is slow or its budget is projected to run out. "
+        "wait: values are buffered on disk; `{min: 1m}`: each tag is sent at most this often. Alarms and "
+        "events are always sent. Default: no change.",
     )
     buffer: Buffer = Field(
-        default_factory=defaults(Buffer), description="What is kept while the uplink is down."
+        default_factory=defaults(Buffer), description="Buffering of values while the uplink is down."
     )
 
     @property
@@ -274,8 +281,8 @@ class Publish(Model):
 
     def _home_assistant_problems(self) -> Iterable[Problem]:
         if "{tag}" not in self.topic or "{device}" not in self.topic:
-            found = "home_assistant with a topic of several tags"
-            yield Problem(("home_assistant",), found, "{device} and {tag} in the topic")
+            problem = "home_assistant with a topic shared by several tags"
+            yield Problem(("home_assistant",), problem, "{device} and {tag} in the topic")
         is_plain = self.format == "json" or (self.format == "raw" and self.binary is None)
         if not is_plain or (self.format == "json" and "value" not in self.fields.values()):
             yield Problem(
@@ -283,7 +290,8 @@ class Publish(Model):
             )
         if not self.retain and not self.report.heartbeat_ns and self.report.on == "change":
             expected = (
-                "retain: true, or a heartbeat: else it shows nothing after its start until a value changes"
+                "retain: true, or a heartbeat: otherwise Home Assistant shows nothing after a restart until "
+                "a value changes"
             )
             yield Problem(("home_assistant",), "home_assistant without retain", expected)
 
@@ -293,9 +301,9 @@ class Publish(Model):
             return
         yield from (Problem(("on_slow_line", *p.path), p.found, p.expected) for p in slow.problems())
         if slow.compress and (self.home_assistant or not self.topic):
-            found = "compress with home_assistant" if self.home_assistant else "compress without a topic"
-            expected = "no compress: its receivers do not read compressed payloads"
-            yield Problem(("on_slow_line", "compress"), found, expected)
+            problem = "compress with home_assistant" if self.home_assistant else "compress without a topic"
+            expected = "no compress: the receivers cannot read compressed payloads"
+            yield Problem(("on_slow_line", "compress"), problem, expected)
 
     def metric_name(self, tag: str) -> str:
         """Return a tag's metric name, for protocols with named metrics.
@@ -318,7 +326,9 @@ class Publish(Model):
                 expected = f"format: {one_of(formats)}, or no {key}"
                 yield Problem((key,), f"{key} with format: {self.format}", expected)
         if self.format == "template" and not self.template:
-            yield Problem(("format",), "format: template without a template", "template: beside it")
+            yield Problem(
+                ("format",), "format: template without a template", "template: with the template text"
+            )
         if self.format == "raw" and not has_tag:
             yield Problem(("format",), "raw with a topic that has no {tag}", "json, or {tag} in the topic")
         if self.format in {"raw", "template"}:
@@ -327,9 +337,13 @@ class Publish(Model):
             yield Problem(("nest",), "nest with {tag} in the topic", "no nest, or a topic without {tag}")
         sources = set(self.fields.values())
         if not sources & {"value", "label"}:
-            yield Problem(("fields",), "no field that shows the value", "a field from value or label")
+            yield Problem(
+                ("fields",), "no field that contains the value", "a field whose source is value or label"
+            )
         for name, source in self.fields.items():
             if source == "tag" and not has_tag:
                 yield Problem(
-                    ("fields", name), "tag in a message of many tags", "{tag} in the topic, or no such field"
+                    ("fields", name),
+                    "a tag field in a message with several tags",
+                    "{tag} in the topic, or no such field",
                 )

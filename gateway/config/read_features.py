@@ -1,4 +1,4 @@
-"""Reads the sections of features, and leaves out what needs a feature that cannot be used."""
+"""Reads the sections of features, and skips everything that depends on an unusable feature."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ _log = logging.getLogger("gateway.config")
 
 
 def read_sections(host: HostSections) -> tuple[dict[str, SiteSection], dict[str, str]]:
-    """Return the sections that were read, and the reason for each that is left out, by key."""
-    written = host.root.items
+    """Return the sections that were read, and the reason for each skipped section, both by key."""
+    configured = host.root.items
     sections: dict[str, SiteSection] = {}
-    left_out = {key: reason for key, reason in features().unusable_sections.items() if key in written}
+    left_out = {key: reason for key, reason in features().unusable_sections.items() if key in configured}
     for key, section in declared_sections().items():
-        if key in written:
+        if key in configured:
             try:
                 sections[key] = _read(section, Reading(key, host, sections))
             except PluginFault as error:
@@ -78,12 +78,12 @@ def commands_with_leader(
                 locate(host.root, (*rule.path, "when"), host.root.place),
                 "leading without a cluster",
             )
-            if left_out:  # the leader may be that of a section that is left out
+            if left_out:  # a skipped section might have provided the leader
                 host.faults.leave_out(
-                    (*position_and_found, "the section cluster, or always: this rule is left out")
+                    (*position_and_found, "a cluster section, or when: always; this rule is skipped")
                 )
             else:
-                host.faults.add((*position_and_found, "the section cluster, or always"))
+                host.faults.add((*position_and_found, "a cluster section, or when: always"))
     return tuple(rule for rule in host.commands if rule.model.when != "leading")
 
 
@@ -92,9 +92,9 @@ def leave_out_tag_keys(devices: Mapping[str, DeviceSpec], root: MappingNode, err
     for key, feature in TAG_KEYS.items():
         reason = features().unusable.get(feature)
         if reason is not None and (paths := list(_paths_with(key, devices))):
-            found = f"'{key}' in {counted(len(paths), 'place')}, which cannot be used: {reason}"
-            expected = f"a feature that works: every '{key}' of a tag or device is left out"
-            errors.leave_out((place_of(root, (*paths[0], key)), found, expected))
+            problem = f"'{key}' in {counted(len(paths), 'place')}, which cannot be used: {reason}"
+            expected = f"a working feature: '{key}' is ignored on all tags and devices"
+            errors.leave_out((place_of(root, (*paths[0], key)), problem, expected))
 
 
 def _paths_with(key: str, devices: Mapping[str, DeviceSpec]) -> Iterator[Path_]:

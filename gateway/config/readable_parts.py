@@ -13,10 +13,10 @@ _REPAIRED_LINES: Final = 300  # a repair parses the section once for each of its
 
 
 def readable_parts(text: str) -> Iterator[str]:
-    """Yield `text` if it parses, else each top-level section.
+    """Yield `text` if it parses, otherwise each top-level section.
 
-    A section with an error is readable up to that error. It is followed by a copy without one line, if that
-    copy parses.
+    A section with an error is readable up to that error. It is followed by a copy with one line removed, if
+    such a copy parses.
     """
     if parse(text).is_whole:
         yield text
@@ -33,16 +33,16 @@ def readable_parts(text: str) -> Iterator[str]:
 def readable_values(text: str) -> Iterator[tuple[tuple[str, ...], str]]:
     """Yield each scalar of the readable parts, with the keys that lead to it."""
     for part in readable_parts(text):
-        waiting: list[tuple[tuple[str, ...], Leaf | Branch]] = [((), node) for node in parse(part).documents]
+        stack: list[tuple[tuple[str, ...], Leaf | Branch]] = [((), node) for node in parse(part).documents]
         seen: set[int] = set()  # aliases can form loops
-        while waiting:
-            path, node = waiting.pop()
+        while stack:
+            path, node = stack.pop()
             if isinstance(node, Leaf):
                 yield path, node.value
             elif id(node) not in seen:
                 seen.add(id(node))
                 if node.is_mapping:
                     pairs = zip(node.items[::2], node.items[1::2], strict=False)
-                    waiting += [((*path, key.value), item) for key, item in pairs if isinstance(key, Leaf)]
+                    stack += [((*path, key.value), item) for key, item in pairs if isinstance(key, Leaf)]
                 else:
-                    waiting += [(path, item) for item in node.items]
+                    stack += [(path, item) for item in node.items]

@@ -68,8 +68,8 @@ def read(data: bytes, file: str) -> tuple[Node | None, list[Fault]]:
     except _Stop:
         return None, reader.faults
     except yaml.YAMLError as error:
-        line, column, found, expected = mistake_of(error, text)
-        return None, [*reader.faults, Fault(FilePosition(file, line + 1, column + 1), found, expected)]
+        line, column, problem, expected = mistake_of(error, text)
+        return None, [*reader.faults, Fault(FilePosition(file, line + 1, column + 1), problem, expected)]
     return reader.root, reader.faults
 
 
@@ -109,7 +109,7 @@ class _Reader:
             elif isinstance(event, yaml.DocumentEndEvent):
                 ended = True
             elif isinstance(event, yaml.DocumentStartEvent) and ended:
-                self._fault(self._place(event), "a second document (---)", "one document in a file")
+                self._fault(self._place(event), "a second document (---)", "one document per file")
                 raise _Stop
 
     def _scalar(self, event: Any) -> None:
@@ -120,18 +120,19 @@ class _Reader:
         value: Atom = event.value
         if not event.style and tag != "!":  # plain: neither quoted nor block text
             cached = self._known.get(event.value, _UNKNOWN)
-            value = self._plain(event.value, position) if cached is _UNKNOWN else cached  # type: ignore[assignment]  # _UNKNOWN was excluded
-        above = self._stack[-1] if self._stack else None
-        if type(above) is not Mapping:
+            # _UNKNOWN was excluded
+            value = self._plain(event.value, position) if cached is _UNKNOWN else cached  # type: ignore[assignment]
+        parent = self._stack[-1] if self._stack else None
+        if type(parent) is not Mapping:
             self._attach(Scalar(value, position))
-        elif (waiting := self._keys[-1]) is None:
-            self._keys[-1] = (self._key(value, position, above), position)
+        elif (pending_key := self._keys[-1]) is None:
+            self._keys[-1] = (self._key(value, position, parent), position)
         else:
-            key, key_position = waiting
+            key, key_position = pending_key
             self._keys[-1] = None
             if key is not None:
-                above.items[key] = Scalar(value, position)
-                above.places[key] = key_position
+                parent.items[key] = Scalar(value, position)
+                parent.places[key] = key_position
 
     def _plain(self, text: str, position: FilePosition) -> Atom:
         try:
@@ -146,7 +147,7 @@ class _Reader:
         self._fault(
             position,
             f"an alias (*) '{clip(event.anchor)}'",
-            "the value itself; equal devices share a template",
+            "the value itself; use a template for identical devices",
         )
         if self._wants_key():
             self._keys[-1] = (None, position)
@@ -157,7 +158,7 @@ class _Reader:
         position = self._place(event)
         self._refuse_extras(event, position)
         if len(self._stack) >= DEPTH_MAX:
-            self._fault(position, f"more than {DEPTH_MAX} levels", "a flatter file")
+            self._fault(position, f"more than {DEPTH_MAX} nesting levels", "less nesting")
             raise _Stop
         if self._wants_key():
             self._fault(position, "a list or mapping as a key", "a name")
@@ -168,10 +169,12 @@ class _Reader:
 
     def _refuse_extras(self, event: Any, position: FilePosition) -> None:
         if event.anchor is not None:
-            found = f"an anchor (&) '{clip(event.anchor)}'"
-            self._fault(position, found, "the value itself; equal devices share a template")
+            problem = f"an anchor (&) '{clip(event.anchor)}'"
+            self._fault(position, problem, "the value itself; use a template for identical devices")
         if event.tag is not None and event.tag != "!":
-            self._fault(position, f"the YAML tag '{clip(event.tag)}'", "a plain value; quotes make text")
+            self._fault(
+                position, f"the YAML tag '{clip(event.tag)}'", "a plain value; use quotes to make it a string"
+            )
 
     def _wants_key(self) -> bool:
         return bool(self._keys) and self._keys[-1] is None and isinstance(self._stack[-1], Mapping)
@@ -179,14 +182,18 @@ class _Reader:
     def _key(self, key: Atom, position: FilePosition, mapping: Mapping) -> Key | None:
         """Return the key, or report an error and return None if it is invalid. Its value is then dropped."""
         if isinstance(key, bool) or not isinstance(key, str | int):
-            self._fault(position, f"{shown(key)} as a key", "a name or a whole number; quotes make text")
+            self._fault(
+                position, f"{shown(key)} as a key", "a name or an integer; use quotes to make it a string"
+            )
             return None
         if key == "<<":
             self._fault(position, "a merge key (<<)", "a template: use: NAME")
             return None
         if key in mapping.items:
             self._fault(
-                position, f"the key '{clip(str(key))}' again", f"it once (first: {mapping.places[key]})"
+                position,
+                f"the duplicate key '{clip(str(key))}'",
+                f"each key only once (first: {mapping.places[key]})",
             )
             return None
         return key
@@ -194,16 +201,16 @@ class _Reader:
     def _attach(self, node: Node) -> None:
         if not self._stack:
             self.root = node
-        elif isinstance(above := self._stack[-1], Sequence):
-            above.items.append(node)
-        elif (waiting := self._keys[-1]) is None:  # a collection was used as a key; already reported
+        elif isinstance(parent := self._stack[-1], Sequence):
+            parent.items.append(node)
+        elif (pending_key := self._keys[-1]) is None:  # a collection was used as a key; already reported
             self._keys[-1] = (None, node.place)
         else:
-            key, position = waiting
+            key, position = pending_key
             self._keys[-1] = None
             if key is not None:
-                above.items[key] = node
-                above.places[key] = position
+                parent.items[key] = node
+                parent.places[key] = position
 
     def _place(self, event: Any) -> FilePosition:
         mark = event.start_mark

@@ -27,10 +27,10 @@ Spec = TypeVar("Spec")
 
 
 class HostSections(msgspec.Struct, frozen=True, kw_only=True):
-    """The sections that every site has, without their faulty parts, and the means to read further files."""
+    """The valid parts of the sections that every site has, and the objects needed to read further files."""
 
     root: MappingNode
-    directory: Path  # of the main file
+    directory: Path  # directory of the main file
     kinds: Kinds
     sources: Sources
     faults: Collector
@@ -43,7 +43,7 @@ class HostSections(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Reading:
-    """One section that is being read. Field paths are relative to the section."""
+    """The context for reading one section. Field paths are relative to the section."""
 
     def __init__(self, key: str, host: HostSections, earlier: Mapping[str, SiteSection]) -> None:
         self.key: Final = key
@@ -92,7 +92,7 @@ class Reading:
     def with_files(self, model: ModelT, node: Node, *, owner: str = "") -> ModelT:
         """Check the files that a model names, watch them, and return the model with absolute paths.
 
-        `owner` names the model in warnings about certificates. Default: the section's key.
+        `owner` names the model in warnings about certificates. It defaults to the section's key.
         """
         model = with_files(model, node, self.place, self.faults)
         for path, reference in named_files(model):

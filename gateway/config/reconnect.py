@@ -16,13 +16,13 @@ class Reconnect(Model):
     """Delays between connection attempts. They increase, with some jitter."""
 
     min_ns: Annotated[int, Duration("10ms", "1h")] = Field(
-        "1s", validate_default=True, alias="min", description="First wait before connecting again."
+        "1s", validate_default=True, alias="min", description="Initial delay before reconnecting."
     )
     max_ns: Annotated[int, Duration("10ms", "1d")] = Field(
-        "1m", validate_default=True, alias="max", description="Longest wait before connecting again."
+        "1m", validate_default=True, alias="max", description="Maximum delay before reconnecting."
     )
 
     def problems(self) -> Iterable[Problem]:
         if self.min_ns > self.max_ns:
-            found = f"min {duration_text(self.min_ns)} above max {duration_text(self.max_ns)}"
-            yield Problem(("reconnect",), found, "min at or below max")
+            problem = f"min {duration_text(self.min_ns)} above max {duration_text(self.max_ns)}"
+            yield Problem(("reconnect",), problem, "min at or below max")

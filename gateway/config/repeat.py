@@ -22,14 +22,14 @@ if TYPE_CHECKING:
 COUNT_MAX: Final = 10_000
 NUMBER: Final = "{n}"
 REPEAT_SCHEMA: Final[dict[str, Any]] = {
-    "description": "Makes an array of the tag, whose name has {n} in it: the address of each next one is "
-    "stride further.",
+    "description": "Expands the tag into an array. Its name must contain {n}. The address increases by "
+    "stride from one member to the next.",
     "type": "object",
     "properties": {
         "count": {"type": "integer", "minimum": 1, "maximum": COUNT_MAX},
         "stride": {"type": "integer"},
-        "first": {"type": "integer", "minimum": 0, "default": 1, "description": "What {n} counts from."},
-        "over": {"enum": ["at", "bit"], "default": "at", "description": "The key that grows."},
+        "first": {"type": "integer", "minimum": 0, "default": 1, "description": "The first value of {n}."},
+        "over": {"enum": ["at", "bit"], "default": "at", "description": "The key that is incremented."},
     },
     "required": ["count", "stride"],
     "additionalProperties": False,
@@ -63,7 +63,11 @@ def array_fault(tag: type[Tag], node: Node) -> Found | None:
     at = node.items.get("at") if isinstance(node, Mapping) else None
     if not isinstance(at, MemberAddress) or (error := tag.array_fault(at.first, at.last)) is None:
         return None
-    return at.place, f"{shown(at.last)} as the last one, which is {error[0]}", f"fewer, or {error[1]}"
+    return (
+        at.place,
+        f"{shown(at.last)} as the last member, which is {error[0]}",
+        f"fewer members, or {error[1]}",
+    )
 
 
 def expand_tags(owner: Mapping) -> list[Found]:
@@ -121,8 +125,8 @@ def _clashes(name: str, node: Mapping, tags: Mapping, expanded: Mapping) -> Iter
         if member in tags.items or member in expanded.items:
             yield (
                 node.items["repeat"].place,
-                f"'{member}' as a member, which is there already",
-                "each tag once: another name for the array or for the tag",
+                f"the array member '{member}', which already exists",
+                "unique tag names: rename the array or the tag",
             )
             return
 
@@ -164,27 +168,31 @@ def _faults(key: Key, position: FilePosition, tag: Mapping) -> Iterator[Found]:
         return
     for name in node.items:
         if name not in _KEYS:
-            yield node.places[name], f"unknown key '{name}' of repeat", choice(name, _KEYS)
+            yield node.places[name], f"unknown key '{name}' in repeat", choice(name, _KEYS)
     for name, low, high, is_required in _NUMBERS:
         child = node.items.get(name)
         value = None if child is None else plain(child)
         if child is None and is_required:
             yield node.place, f"repeat without '{name}'", f"{name}: {low} to {high}"
         elif child is not None and (type(value) is not int or not low <= value <= high):
-            yield child.place, shown(value), f"a whole number from {low} to {high}"
+            yield child.place, shown(value), f"an integer from {low} to {high}"
     over_node = node.items.get("over")
     over = "at" if over_node is None else plain(over_node)
     if over_node is not None and over not in ("at", "bit"):
         yield over_node.place, shown(over), "at or bit"
     elif over not in tag.items:
-        yield position, f"repeat without '{over}'", f"{over}: of the first one beside it"
+        yield position, f"repeat without '{over}'", f"{over}: with the value for the first member"
     elif _is_without_number(tag.items[over]):
-        yield tag.items[over].place, shown(plain(tag.items[over])), "a number in it, which repeat raises"
+        yield (
+            tag.items[over].place,
+            shown(plain(tag.items[over])),
+            "a value that contains a number for repeat to increment",
+        )
     if not isinstance(key, str) or NUMBER not in key:
         yield (
             position,
-            f"repeat of the tag {shown(key)}",
-            f"{NUMBER} in its name, as each needs one: {key}{NUMBER}",
+            f"repeat on the tag {shown(key)}",
+            f"{NUMBER} in its name, so that each member has a unique name: {key}{NUMBER}",
         )
 
 

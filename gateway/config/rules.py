@@ -83,7 +83,7 @@ class Rules:
                 path=("publish", index),
             )
             if model.home_assistant and not getattr(uplink.model, "status", True):
-                expected = "a status topic: it tells Home Assistant that the gateway is there"
+                expected = "a status topic, which tells Home Assistant that the gateway is online"
                 self._fault(node, ("home_assistant",), "home_assistant with status: false", expected)
             self._check_traffic(node, model, uplink)
             if model.topic:
@@ -127,15 +127,15 @@ class Rules:
 
     def _common(self, node: Node, model: Publish | Commands, *, keys: Iterable[str]) -> bool:
         """Validate a rule's uplink, patterns and placeholders. Return whether its topics can be checked."""
-        is_sound = self.selection.check(node, model.match)
-        is_sound = is_sound and self.selection.check_where(node, model.match, model.where)
+        is_valid = self.selection.check(node, model.match)
+        is_valid = is_valid and self.selection.check_where(node, model.match, model.where)
         self.selection.check_rename(node, model.rename)
-        is_sound = self._keys_fit(node, model) and is_sound
+        is_valid = self._keys_fit(node, model) and is_valid
         for key in keys:
             text = getattr(model, key)
             if text:
-                is_sound &= self.topics.check(text, locate(node, (key,), node.place))
-        return self.topics.uplink(model.uplink, node) is not None and is_sound
+                is_valid &= self.topics.check(text, locate(node, (key,), node.place))
+        return self.topics.uplink(model.uplink, node) is not None and is_valid
 
     def _keys_fit(self, node: Node, model: Publish | Commands) -> bool:
         """Return whether the rule has the keys that its uplink requires, and none that the uplink does not
@@ -149,23 +149,28 @@ class Rules:
                 self._faults.add((node.place, *missing_key(type(model), ("topic",))))
             return bool(model.topic)
         for key in sorted(model.model_fields_set - keys):
-            found = f"{key} with an uplink of kind {uplink.kind}"
-            self._fault(node, (key,), found, f"no {key}: the protocol says how its messages are")
+            problem = f"{key} with an uplink of kind {uplink.kind}"
+            self._fault(node, (key,), problem, f"no {key}: the protocol defines the message format")
         for name in model.rename if "rename" in keys else ():
             if name != "tag":
-                found = f"other names for {name} with an uplink of kind {uplink.kind}"
-                self._fault(node, ("rename", name), found, "only {tag: {…}}")
+                problem = f"rename of {name} with an uplink of kind {uplink.kind}"
+                self._fault(node, ("rename", name), problem, "only {tag: {…}}")
         return model.model_fields_set <= keys
 
     def _check_traffic(self, node: Node, model: Publish, uplink: UplinkSpec) -> None:
         shares = uplink.model.shares
         if model.traffic is not None and model.traffic not in shares:
-            found = f"no class '{model.traffic}' in traffic of the uplink '{uplink.name}'"
+            problem = f"no class '{model.traffic}' in the traffic setting of the uplink '{uplink.name}'"
             expected = choice(model.traffic, shares) if shares else f"traffic: {{{model.traffic}: 80%}} there"
-            self._fault(node, ("traffic",), found, expected)
+            self._fault(node, ("traffic",), problem, expected)
         elif model.traffic is None and sum(shares.values()) >= 100:
             expected = f"traffic: {one_of(shares)}, or shares below 100%"
-            self._fault(node, (), f"no traffic, and the classes of '{uplink.name}' take 100%", expected)
+            self._fault(
+                node,
+                (),
+                f"no traffic class, although the classes of '{uplink.name}' add up to 100%",
+                expected,
+            )
 
     def _claim_metrics(self, rule: Publish, position: FilePosition) -> None:
         """Check that each metric name is used only once per device and uplink.
@@ -178,8 +183,10 @@ class Rules:
                 first, owner = self._metrics.setdefault((rule.uplink, device.name, name), (position, tag))
                 if (first, owner) != (position, tag) and (first, position) not in self._clashes:
                     self._clashes.add((first, position))
-                    expected = f"each metric once for this uplink (first: {first})"
-                    self._faults.add((position, f"{device.name}/{name} again for '{rule.uplink}'", expected))
+                    expected = f"each metric only once per uplink (first: {first})"
+                    self._faults.add(
+                        (position, f"duplicate metric {device.name}/{name} for '{rule.uplink}'", expected)
+                    )
 
     def _fault(self, node: Node, path: tuple[PathPart, ...], found: str, expected: str) -> None:
         self._faults.add((locate(node, path, node.place), found, expected))
@@ -214,9 +221,9 @@ class Rules:
                 if absent := [name for name in parts[1::2] if name not in values]:
                     for name in absent:
                         if name not in missing:
-                            found = f"{{{name}}}, which device {device.name} does not have"
+                            problem = f"{{{name}}}, which device {device.name} does not have"
                             self._faults.add(
-                                (position, found, f"attributes: {{{name}: …}} in every device that matches")
+                                (position, problem, f"attributes: {{{name}: …}} in every matching device")
                             )
                         missing.add(name)
                     continue

@@ -101,7 +101,7 @@ def one_of(names: Iterable[str], limit: int = 32) -> str:
     if len(listed) == 1:
         return listed[0]
     if len(listed) > limit:
-        return ", ".join(listed[:limit]) + f" … ({len(listed)} in all)"
+        return ", ".join(listed[:limit]) + f" … ({len(listed)} in total)"
     return ", ".join(listed[:-1]) + " or " + listed[-1]
 
 

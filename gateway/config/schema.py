@@ -98,8 +98,8 @@ def schema(kinds: Kinds) -> Schema:
     return {
         "$schema": DIALECT,
         "title": "Edge gateway configuration",
-        "description": "gateway.yaml and the files it includes. `gateway check` finds what a schema "
-        "cannot see.",
+        "description": "gateway.yaml and the files it includes. `gateway check` also finds errors that a "
+        "schema cannot detect.",
         "type": "object",
         "properties": properties,
         "additionalProperties": False,
@@ -139,7 +139,7 @@ def _feature_section(
 
 
 def _left_out(reason: str) -> Schema:
-    return {"description": f"This section is left out: {reason}"}
+    return {"description": f"This section is skipped: {reason}"}
 
 
 def _sections(named: dict[str, list[type[Model]]], single_keys: Schema, listed_keys: Schema) -> Schema:
@@ -148,7 +148,7 @@ def _sections(named: dict[str, list[type[Model]]], single_keys: Schema, listed_k
         "version": {"const": 1, "description": "Version of this format."},
         "gateway": _ref(GatewaySection),
         "include": {
-            "description": "Files with further sections, relative to this one; `*` is any name.",
+            "description": "Files with further sections, relative to this file; `*` is a wildcard.",
             "anyOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}}],
         },
         "http": _ref(HttpSection),
@@ -160,11 +160,13 @@ def _sections(named: dict[str, list[type[Model]]], single_keys: Schema, listed_k
         **{key: single[key] for key in in_order(single)},
         "links": _named("Connections and serial ports.", _any(named["link"])),
         "scan": _named("Scan classes: how often tags are read.", {"$ref": f"{_REFERENCE}scan"}),
-        "templates": _named("What equal devices share.", {"$ref": f"{_REFERENCE}template"}),
+        "templates": _named(
+            "Settings and tags shared by identical devices.", {"$ref": f"{_REFERENCE}template"}
+        ),
         "devices": _named("Devices and their tags.", {"$ref": f"{_REFERENCE}device"}),
         "uplinks": _named("Brokers that receive values and send commands.", _any(named["uplink"])),
         "publish": _listed("Which tags go to which topics. Every matching rule applies.", _ref(Publish)),
-        "commands": _listed("Topics of commands and of their answers.", _ref(Commands)),
+        "commands": _listed("Topics for commands and for their responses.", _ref(Commands)),
         **listed_keys,
         "expose": {
             "description": "Which points other systems can read, and at which addresses.",
@@ -172,7 +174,7 @@ def _sections(named: dict[str, list[type[Model]]], single_keys: Schema, listed_k
             "items": {"$ref": f"{_REFERENCE}exposure"},
         },
         "bridge": {
-            "description": "Values that go to other devices or servers without a broker.",
+            "description": "Values forwarded to other devices or servers without a broker.",
             "type": ["array", "null"],
             "items": {"$ref": f"{_REFERENCE}bridge"},
         },
@@ -211,7 +213,8 @@ def _exposure(definitions: Schema, models: ServerModels) -> Schema:
     """Return the schema of an `expose` entry, including its points."""
     result: Schema = copy.deepcopy(definitions[models.exposure.__name__])
     result["properties"]["points"] = {
-        "description": "Points by device/tag; `*` is any text, with `stride` between their addresses.",
+        "description": "Points by device/tag. `*` is a wildcard; the addresses of matching points are "
+        "`stride` apart.",
         "type": "object",
         "additionalProperties": _ref(models.point),
     }
@@ -228,7 +231,7 @@ def _bridge(definitions: Schema, models: ServerModels) -> Schema:
     properties = {**entry["properties"], **point["properties"]}
     required = [*entry.get("required", ()), *point.get("required", ())]
     result["properties"]["to"] = {
-        "description": "Where it shows.",
+        "description": "The server and address at which the value is exposed.",
         "type": "object",
         "properties": {
             "point": {"type": "string", "description": "Server link and address: `hmi/hr:10`."},
@@ -248,7 +251,7 @@ def _device(definitions: Schema, device: type[Model], tag: type[Model], keys: tu
     tags = [reference, *([_ref(VirtualTag)] if tag is not VirtualTag else []), {"type": "null"}]
     extra: Schema = {
         "use": {"type": "string", "description": "Name of the template."},
-        "defaults": {**reference, "description": "What tags say that do not say it themselves."},
+        "defaults": {**reference, "description": "Default settings for tags that do not specify them."},
         "tags": {
             "description": "Tags by name; null removes a tag of the template.",
             "type": ["object", "null"],
@@ -265,17 +268,17 @@ def _device(definitions: Schema, device: type[Model], tag: type[Model], keys: tu
 def _reachable(definitions: Schema, start: Any) -> set[str]:
     """Return the names of the definitions that `start` refers to, directly or indirectly."""
     names: set[str] = set()
-    waiting = [start]
-    while waiting:
-        node = waiting.pop()
+    stack = [start]
+    while stack:
+        node = stack.pop()
         if isinstance(node, list):
-            waiting.extend(node)
+            stack.extend(node)
         elif isinstance(node, dict):
-            waiting.extend(node.values())
+            stack.extend(node.values())
             name = str(node.get("$ref", "")).removeprefix(_REFERENCE)
             if name in definitions and name not in names:
                 names.add(name)
-                waiting.append(definitions[name])
+                stack.append(definitions[name])
     return names
 
 

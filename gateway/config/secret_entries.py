@@ -27,7 +27,7 @@ def is_secret_entry(name: str) -> bool:
 
 
 def entries_in_text(text: str) -> Iterator[Span]:
-    """Yield the values of the secret entries in JSON, form data or XML. Templates are no secrets."""
+    """Yield the values of the secret entries in JSON, form data or XML. Templates are not secrets."""
     position = 0
     while name := _NAME.search(text, position):
         position = name.end()

@@ -22,7 +22,9 @@ from gateway.config.values import FileRef
 SECRET_NAME: Final = re.compile(
     r"(?i).*(password|passwd|passphrase|secret|token|(api|private|access)[_-]?key|authorization)"
 )
-"""Names that count as a secret where no mark decides: unknown keys, and unmarked fields of plug-ins."""
+"""Names that are treated as secrets when there is no annotation: unknown keys, and unmarked fields of
+plug-ins.
+"""
 
 _SINGLE_MODELS: Final[dict[str, type[BaseModel]]] = {
     "gateway": GatewaySection,
@@ -87,7 +89,7 @@ def _shape(annotation: Any, metadata: Iterable[Any] = ()) -> Shape:
 
 
 def _union(shapes: list[Shape]) -> Shape:
-    """Combine alternatives. If they disagree, the mark that hides most wins."""
+    """Combine alternative shapes. If their marks differ, the one that hides the most wins."""
     if len(shapes) == 1:
         return shapes[0]
     entries = [shape.entries for shape in shapes if shape.entries is not None]
@@ -105,8 +107,8 @@ def _union(shapes: list[Shape]) -> Shape:
 def root_shape(kinds: Kinds, named: Iterable[str]) -> Shape:
     """Return the shape of a configuration file.
 
-    `named`: the drivers that the file names. Of the shipped drivers only these are imported. That is
-    enough because they declare secrets only in links, sources and destinations, which name their driver.
+    `named` lists the drivers that the file names. Only these built-in drivers are imported. That is enough
+    because they declare secrets only in links, sources and destinations, which name their driver.
     """
     driver_names = {*named, kinds.implicit_driver}
 
@@ -156,16 +158,16 @@ def _any_of(models: Iterable[type[BaseModel] | None]) -> Shape:
 def marked_keys(root: Shape) -> Iterator[tuple[tuple[str, ...], SecretMark | FileRef | NotSecret]]:
     """Yield the keys that lead to each marked field, and its mark. Each model is visited once."""
     seen: set[type[BaseModel]] = set()
-    waiting: list[tuple[tuple[str, ...], Shape]] = [((), root)]
-    while waiting:
-        path, shape = waiting.pop()
+    stack: list[tuple[tuple[str, ...], Shape]] = [((), root)]
+    while stack:
+        path, shape = stack.pop()
         if shape.mark is not None:
             yield path, shape.mark
         if shape.entries is not None:
-            waiting.append((path, shape.entries))
+            stack.append((path, shape.entries))
         children = list(shape.keys.items())
         for model in shape.models:
             if model not in seen:
                 seen.add(model)
                 children += fields_of(model).items()
-        waiting += [((*path, key), child) for key, child in children]
+        stack += [((*path, key), child) for key, child in children]

@@ -1,7 +1,8 @@
-"""Marks by which a field of a model declares that it holds a secret: `Annotated[str, Secret()]`.
+"""Annotations that mark a model field as holding a secret: `Annotated[str, Secret()]`.
 
-A field that names a secret file is marked with `FileRef(secret=True)` instead. The JSON Schema has each mark
-as `x-secret`. Backups, support files, the console, shadows and fleet repositories all follow the marks.
+A field that names a secret file is marked with `FileRef(secret=True)` instead. Each mark appears in the JSON
+Schema as `x-secret`. Backups, support files, the console, shadows and fleet repositories all honour the
+marks.
 """
 
 from __future__ import annotations
@@ -29,10 +30,10 @@ class SecretMark(msgspec.Struct, frozen=True):
 
 
 class Secret(SecretMark, frozen=True, kw_only=True):
-    """The value is a secret. In a list or mapping, every value is one.
+    """Marks the value as a secret. In a list or mapping, every value is a secret.
 
-    `public_keys`: keys of a mapping, in lower case, whose values are no secrets.
-    `public_values`: a regular expression for values that are no secrets.
+    `public_keys` lists the mapping keys, in lower case, whose values are not secrets. `public_values` is a
+    regular expression for values that are not secrets.
     """
 
     kind: ClassVar[str] = "value"
@@ -40,7 +41,7 @@ class Secret(SecretMark, frozen=True, kw_only=True):
     public_values: str = ""
 
     def is_public(self, key: str, value: str) -> bool:
-        """Return whether this entry is one of the exceptions."""
+        """Return whether an entry matches `public_keys` or `public_values`."""
         return key.lower() in self.public_keys or re.fullmatch(self.public_values, value) is not None
 
 
@@ -57,6 +58,6 @@ class SecretEntries(SecretMark, frozen=True):
 
 
 class NotSecret(msgspec.Struct, frozen=True):
-    """The field is no secret, although its name suggests one. `reason` says what it is."""
+    """Marks a field that is not a secret although its name suggests it. `reason` describes what it holds."""
 
     reason: str

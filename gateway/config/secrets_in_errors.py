@@ -1,4 +1,4 @@
-"""Keeps inline secrets out of the errors of a check, which go to logs, the console, shadows and fleets."""
+"""Masks inline secrets in validation errors, which are sent to logs, the console, shadows and fleets."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _CUT_MIN: Final = 4
 
 
 def hide_in_errors(errors: Iterable[str], read: Callable[[Path], bytes], kinds: Kinds) -> tuple[str, ...]:
-    """Return the errors with stars where they quote a secret of their own line. `read` reads a file again."""
+    """Return the errors with any secret from the line they refer to masked. `read` reads a file's content."""
 
     @cache
     def secrets_of(file: str) -> list[tuple[range, str]] | None:
@@ -43,21 +43,21 @@ def hide_in_errors(errors: Iterable[str], read: Callable[[Path], bytes], kinds: 
         match = _ERROR.fullmatch(error)
         if match is None or _ONLY_THE_KEY.fullmatch(match[4]):
             return error
-        prefix, file, line, found, expected = match.groups()
+        prefix, file, line, found_text, expected = match.groups()
         secrets = secrets_of(file)
         if secrets is None:
-            return prefix + replace_spans(found, web_paths(found), lambda _: STARS) + expected
+            return prefix + replace_spans(found_text, web_paths(found_text), lambda _: STARS) + expected
         for value in [value for lines, value in secrets if value and int(line) in lines]:
             for quoted in (value, clip(value, len(value) + len(STARS))):
-                found = _without(found, quoted)
+                found_text = _without(found_text, quoted)
                 expected = _without(expected, quoted) if len(quoted) >= _DISTINCT else expected
-        return prefix + found + expected
+        return prefix + found_text + expected
 
     return tuple(map(hidden, errors))
 
 
 def _without(text: str, secret: str) -> str:
-    """Replace the secret, also where `clip` has cut off its end."""
+    """Mask the secret in `text`, even where `clip` has truncated it."""
     text = re.sub(rf"(?<!\w){re.escape(secret)}(?!\w)", STARS, text)
     for size in range(min(len(secret), len(text)), _CUT_MIN - 1, -1) if "…" in text else ():
         text = text.replace(f"{secret[:size]}…", STARS)

@@ -66,23 +66,25 @@ class Selection:
 
     def check(self, node: Node, patterns: tuple[str, ...]) -> bool:
         """Validate the `match` patterns, report any errors, and return whether they are usable."""
-        is_sound = True
+        is_valid = True
         for position, pattern in enumerate(patterns):
             device, slash, tag = pattern.removeprefix(EXCLUDE).partition("/")
             if not slash or not device or not tag or "/" in tag:
                 self._fault(node, ("match", position), shown(pattern), "device/tag, such as 'pump-*/speed'")
-                is_sound = False
+                is_valid = False
             elif self._is_whole and not any(True for _ in self.matching((pattern.removeprefix(EXCLUDE),))):
                 near = device not in self._devices and "*" not in device
                 hint = did_you_mean(device, self._devices) if near else ""
-                found = f"{shown(pattern)}, which no tag matches"
+                problem = f"{shown(pattern)}, which no tag matches"
                 self._unmatched(
-                    node, ("match", position), found, f"a pattern that matches a tag{hint}", device=device
+                    node, ("match", position), problem, f"a pattern that matches a tag{hint}", device=device
                 )
-        if is_sound and all(pattern.startswith(EXCLUDE) for pattern in patterns):
-            self._fault(node, ("match",), "no pattern that takes anything in", "at least one, such as '*/*'")
-            is_sound = False
-        return is_sound
+        if is_valid and all(pattern.startswith(EXCLUDE) for pattern in patterns):
+            self._fault(
+                node, ("match",), "only exclusion patterns", "at least one inclusion pattern, such as '*/*'"
+            )
+            is_valid = False
+        return is_valid
 
     def check_where(
         self, node: Node, patterns: tuple[str, ...], where: Mapping[str, tuple[str, ...]]
@@ -91,24 +93,27 @@ class Selection:
         valid_names = [
             name for name in (*PLACEHOLDERS, *self._attributes) if name not in (*NAMES, *OF_GATEWAY)
         ]
-        is_sound = True
+        is_valid = True
         for name, texts in where.items():
             if name not in valid_names:
-                found = f"the attribute {shown(name)}"
-                self._fault(node, ("where", name), found, choice(name, valid_names))
-                is_sound = False
+                problem = f"the attribute {shown(name)}"
+                self._fault(node, ("where", name), problem, choice(name, valid_names))
+                is_valid = False
                 continue
             for position, text in enumerate(texts if self._is_whole else ()):
                 pattern, values = glob(text.removeprefix(EXCLUDE)), self._values_of(name)
                 if not any(pattern.fullmatch(value) for value in values):
-                    found = f"{shown(text)}, which no {name} matches"
-                    if self._unmatched(node, ("where", name, position), found, choice(text, values)):
-                        is_sound = False
-        if where and is_sound and self._is_whole and not any(True for _ in self.matching(patterns, where)):
-            found, expected = "conditions that no tag of match meets", "some that a tag meets"
-            if self._unmatched(node, ("where",), found, expected):
-                is_sound = False
-        return is_sound
+                    problem = f"{shown(text)}, which no {name} matches"
+                    if self._unmatched(node, ("where", name, position), problem, choice(text, values)):
+                        is_valid = False
+        if where and is_valid and self._is_whole and not any(True for _ in self.matching(patterns, where)):
+            problem, expected = (
+                "conditions that no tag selected by match meets",
+                "conditions that at least one tag meets",
+            )
+            if self._unmatched(node, ("where",), problem, expected):
+                is_valid = False
+        return is_valid
 
     def check_writable(
         self, node: Node, patterns: tuple[str, ...], where: Mapping[str, tuple[str, ...]]
@@ -120,26 +125,31 @@ class Selection:
             if any(device.tags[tag].point.writable for tag in tags):
                 return
         if self._is_whole and matches:
-            found = f"{listed(patterns)}, which no writable tag matches"
-            self._unmatched(node, ("match",), found, "a pattern that matches a tag with write:")
+            problem = f"{listed(patterns)}, which no writable tag matches"
+            self._unmatched(node, ("match",), problem, "a pattern that matches a tag with write:")
 
     def check_rename(self, node: Node, tables: Mapping[str, Mapping[str, str]]) -> None:
         """Report names in `rename` that do not exist, and new names that are invalid."""
         valid_names = [*PLACEHOLDERS, *self._attributes]
         for name, table in tables.items():
             if name not in valid_names:
-                self._fault(node, ("rename", name), f"names of {shown(name)}", choice(name, valid_names))
+                self._fault(
+                    node,
+                    ("rename", name),
+                    f"rename of the unknown attribute {shown(name)}",
+                    choice(name, valid_names),
+                )
                 continue
             for old, new in table.items():
                 values = self._values_of(name)
                 if self._is_whole and old not in values:
-                    found = f"the {name} {shown(old)}, which is not there"
-                    self._unmatched(node, ("rename", name, old), found, choice(old, values))
+                    problem = f"the {name} {shown(old)}, which does not exist"
+                    self._unmatched(node, ("rename", name, old), problem, choice(old, values))
                 elif name in NAMES and "/" in new:
                     self._fault(node, ("rename", name, old), shown(new), f"a {name} without /")
                 elif name == "device" and (same := _called_alike(values, table, old)):
-                    found = f"{shown(new)}, as {same[0]} is called too"
-                    self._fault(node, ("rename", name, old), found, "a name of its own for each device")
+                    problem = f"{shown(new)}, which is also the name of {same[0]}"
+                    self._fault(node, ("rename", name, old), problem, "a unique name for each device")
 
     def _values_of(self, name: str) -> set[str]:
         """Return all values that a placeholder or attribute has in this configuration."""

@@ -71,12 +71,12 @@ class SharedFiles:
                 expected = (
                     choice(name, available)
                     if name not in available
-                    else f"at most {_DEPTH_MAX} in each other"
+                    else f"at most {_DEPTH_MAX} levels of nested use"
                 )
-                errors.add((position, f"no file {shown(name)} of shapes", expected))
+                errors.add((position, f"no shape file {shown(name)}", expected))
                 continue
             used = read_sections(
-                available[name], SECTIONS, errors, what="a file of shapes", read_file=self._read_file
+                available[name], SECTIONS, errors, what="a shape file", read_file=self._read_file
             )
             if used is not None:
                 inner = self._of(used, available[name], errors, depth=depth + 1)
@@ -106,7 +106,7 @@ def _used(root: Tree, errors: Collector) -> Iterator[tuple[str, FilePosition]]:
         if isinstance(item, Scalar) and isinstance(item.value, str):
             yield item.value, item.place
         else:
-            errors.add((item.place, shown(plain(item)), "the name of a file of shapes, or a list of names"))
+            errors.add((item.place, shown(plain(item)), "the name of a shape file, or a list of names"))
 
 
 def _objects(root: Tree, section: str, errors: Collector) -> Mapping[str, Any]:
@@ -128,5 +128,5 @@ def _tables(root: Tree, errors: Collector) -> Mapping[str, Mapping[str, Any]]:
             tables[name] = {str(code): str(code) for code in table}
         else:
             position = place_of(root, ("tables", name))
-            errors.add((position, shown(table), "code → what is written of it, or a list of codes"))
+            errors.add((position, shown(table), "a mapping of code → output value, or a list of codes"))
     return tables

@@ -54,7 +54,10 @@ class LinkSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ScanClass(msgspec.Struct, frozen=True, kw_only=True):
-    """How often tags are read; `every_ns` 0 is continuous: the next scan starts when the last has ended."""
+    """How often tags are read.
+
+    An `every_ns` of 0 means continuous: each scan starts when the previous one ends.
+    """
 
     name: str
     every_ns: int
@@ -206,10 +209,11 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     expose: tuple[ExposeRule, ...]
     bridge: tuple[BridgeRule, ...] = ()
     console: ConsoleSection
-    feature_sections: Mapping[str, SiteSection] = {}  # by key
+    feature_sections: Mapping[str, SiteSection] = {}  # by section key
     sections: frozenset[str] = frozenset()  # the top-level keys that are present, even if empty, and usable
     left_out_sections: frozenset[str] = frozenset()  # present, but their feature cannot be used
-    left_out: tuple[str, ...] = ()  # a line for each part that does not run because of a feature
+    # one message for each part that is skipped because its feature is unusable
+    left_out: tuple[str, ...] = ()
     sources: Sources
     texts: DeviceTexts  # source text of the devices, to detect changes on reload
     locate: Callable[[Iterable[Problem]], list[str]]
@@ -229,12 +233,12 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
         return [rule for section in self.feature_sections.values() for rule in section.events]
 
     def with_spec(self, key: str, spec: object) -> Site:
-        """Return the site with another spec for one of its features' sections."""
+        """Return a copy of the site with the spec of one feature section replaced."""
         section = msgspec.structs.replace(self.feature_sections[key], spec=spec)
         return msgspec.structs.replace(self, feature_sections={**self.feature_sections, key: section})
 
     def leaving_out(self, keys: Collection[str], lines: Iterable[str]) -> Site:
-        """Return the site without some sections of features. `lines` give the reasons."""
+        """Return a copy of the site without the given feature sections. `lines` give the reasons."""
         return msgspec.structs.replace(
             self,
             feature_sections={key: item for key, item in self.feature_sections.items() if key not in keys},
@@ -277,4 +281,4 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _no_lines(_problems: Iterable[Problem]) -> list[str]:
-    raise InvariantError("the text of this configuration was given up")
+    raise InvariantError("the source text of this configuration was discarded")

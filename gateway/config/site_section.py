@@ -14,25 +14,28 @@ from gateway.core.point import Point
 class EventRule(msgspec.Struct, frozen=True, kw_only=True):
     """Events that a feature writes to the journal and that an uplink sends."""
 
-    index: int  # among the rules of its section
-    stream: str  # the name in the journal: waiting events keep their position while it stays the same
+    index: int  # position among the rules of its section
+    stream: str  # stream name in the journal; queued events keep their position as long as it is unchanged
     uplink: str
     qos: int
-    point: Point  # the events are its values; it is the only point of its device
+    point: Point  # the point whose values are the events; it is the only point of its device
     translator: Callable[[], Callable[..., list[tuple[bytes, bytes]]]]  # returns `Route.messages`
 
 
 class SiteSection(msgspec.Struct, kw_only=True):
-    """One section. Its reader fills in all fields but `spec`; they do not change afterwards."""
+    """The result of reading one section.
+
+    Its reader fills in all fields except `spec`; they do not change afterwards.
+    """
 
     spec: object = None  # what the reader returned: see `Site.section`
-    files: list[str] = []  # a reload notices a change of their content
+    files: list[str] = []  # files whose content is checked for changes on reload
     certificates: list[tuple[str, str]] = []  # owner and path of the files whose expiry is reported
-    uplinks: set[str] = set()  # in use, so that they need no publish rule
+    uplinks: set[str] = set()  # uplinks that the section uses, which therefore need no publish rule
     events: list[EventRule] = []
-    open_doors: list[Problem] = []  # insecure settings, which `gateway check` warns of
-    start_settings: object = None  # what a reload does not apply: a change needs a restart
-    elects_leader: bool = False  # whether rules of `commands` may say `when: leading`
+    open_doors: list[Problem] = []  # insecure settings, which `gateway check` warns about
+    start_settings: object = None  # settings that a reload does not apply: changing them needs a restart
+    elects_leader: bool = False  # whether `commands` rules may use `when: leading`
 
 
 @runtime_checkable

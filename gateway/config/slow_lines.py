@@ -24,18 +24,18 @@ class SlowReport(Model):
     min_ns: Annotated[int, Duration("1s", "1d")] | None = Field(
         None,
         alias="min",
-        description="Shortest time between two reports of a tag while the line is slow. Default: that of "
-        "`report`.",
+        description="Minimum interval between two reports of a tag while the network link is slow. Default: "
+        "the setting in `report`.",
     )
     compress: bool = Field(
         False,
-        description="Whether payloads are compressed with gzip (RFC 1952) while the line is slow, if that "
-        "makes them smaller.",
+        description="Whether payloads are compressed with gzip (RFC 1952) while the network link is slow, if "
+        "that makes them smaller.",
     )
 
     def problems(self) -> Iterable[Problem]:
         if self.min_ns is None and not self.compress:
-            yield Problem((), "on_slow_line without anything to do", "min: 1m, compress: true, or wait")
+            yield Problem((), "on_slow_line without an action", "min: 1m, compress: true, or wait")
 
 
 class _OrWait(msgspec.Struct, frozen=True):
@@ -50,7 +50,7 @@ class _OrWait(msgspec.Struct, frozen=True):
             if value == "wait":
                 return value
             if not isinstance(value, dict | SlowReport):
-                raise fault(shown(value), "wait, or {min: 1m}: how often a tag is sent at most")
+                raise fault(shown(value), "wait, or {min: 1m}: the minimum interval between reports of a tag")
             return validate(value)
 
         return core_schema.no_info_wrap_validator_function(parse, report)
@@ -83,10 +83,10 @@ class DayHours(msgspec.Struct, frozen=True):
                 return value
             match = _HOURS.fullmatch(value) if isinstance(value, str) else None
             if match is None or int(match[3]) * 60 + int(match[4]) > 24 * 60:
-                raise fault(shown(value), "hours of a day, such as 22:00-06:00")
+                raise fault(shown(value), "a daily time window, such as 22:00-06:00")
             hours = cls(int(match[1]) * 60 + int(match[2]), int(match[3]) * 60 + int(match[4]))
             if hours.begin == hours.end:
-                raise fault(shown(value), "hours that end at another time than they begin")
+                raise fault(shown(value), "a time window whose end differs from its start")
             return hours
 
         return core_schema.no_info_plain_validator_function(parse)
@@ -101,18 +101,21 @@ class DayHours(msgspec.Struct, frozen=True):
 class Budget(Model):
     """The data volume that an uplink may use, as the provider counts it: IP packets in both directions."""
 
-    month: Annotated[int, Size("100kB")] | None = Field(None, description="Most data in a month.")
-    day: Annotated[int, Size("10kB")] | None = Field(None, description="Most data in a day.")
+    month: Annotated[int, Size("100kB")] | None = Field(None, description="Maximum data volume per month.")
+    day: Annotated[int, Size("10kB")] | None = Field(None, description="Maximum data volume per day.")
     starts_on: int = Field(
         1,
         ge=1,
         le=31,
-        description="Day of the month on which a budget of a month begins; in shorter months the last day.",
+        description="Day of the month on which a monthly budget starts. In shorter months, the last day "
+        "is used.",
     )
-    carry_over: bool = Field(False, description="Whether what is left is added to the next budget, once.")
+    carry_over: bool = Field(
+        False, description="Whether unused data volume is carried over to the next period, once."
+    )
     hours: dict[Name, DayHours] = Field(
         default_factory=dict,
-        description="Hours of the day in which classes of `traffic` are sent: `{bulk: 22:00-06:00}`. "
+        description="Daily time windows in which `traffic` classes are sent: `{bulk: 22:00-06:00}`. "
         "Default: always.",
     )
 
@@ -123,8 +126,8 @@ class Budget(Model):
 
     def problems(self) -> Iterable[Problem]:
         if (self.month is None) == (self.day is None):
-            found = "neither month nor day" if self.month is None else "month beside day"
-            yield Problem((), found, "one of them: {month: 500MB} or {day: 20MB}")
+            problem = "neither month nor day" if self.month is None else "both month and day"
+            yield Problem((), problem, "exactly one of them: {month: 500MB} or {day: 20MB}")
         if self.day is not None and "starts_on" in self.model_fields_set:
             yield Problem(("starts_on",), "starts_on with day", "month, or no starts_on")
 
@@ -136,10 +139,12 @@ def traffic_problems(traffic: Traffic, budget: Budget | None) -> Iterable[Proble
     """Validate an uplink's traffic classes and the budget hours that refer to them."""
     for name, share in traffic.items():
         if not share:
-            yield Problem(("traffic", name), "a share of 0%", "a share above 0%: with none nothing is sent")
+            yield Problem(("traffic", name), "a share of 0%", "a share above 0%, otherwise nothing is sent")
     if sum(traffic.values()) > 100:
-        yield Problem(("traffic",), f"shares of {sum(traffic.values()):g}% together", "100% at most")
+        yield Problem(("traffic",), f"shares that add up to {sum(traffic.values()):g}%", "at most 100%")
     for name in () if budget is None else budget.hours:
         if name not in traffic:
-            expected = f"one of {', '.join(traffic)}" if traffic else "traffic: with this class beside budget"
+            expected = (
+                f"one of {', '.join(traffic)}" if traffic else "traffic: with this class, next to budget"
+            )
             yield Problem(("budget", "hours", name), f"no class '{name}' in traffic", expected)

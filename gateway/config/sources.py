@@ -102,8 +102,7 @@ class Sources:
         """
         try:
             return all(
-                paths is not None and _files(*looked_for) == paths
-                for looked_for, paths in self._patterns.items()
+                paths is not None and _files(*search) == paths for search, paths in self._patterns.items()
             ) and all(
                 digest is not None and hashlib.sha256(read_regular(path)).digest() == digest
                 for path, digest in self._files.items()

@@ -46,7 +46,7 @@ def mistake_of(error: yaml.YAMLError, text: str) -> Mistake:
     )
     mistake = mistake or _stopped(problem, context, mark, line)
     more = f", {clip(context)}" if context else ""
-    return mistake or Mistake(mark.line, mark.column, f"broken YAML ({clip(problem)})", f"YAML 1.2{more}")
+    return mistake or Mistake(mark.line, mark.column, f"invalid YAML ({clip(problem)})", f"YAML 1.2{more}")
 
 
 def _begun(problem: str, context: str, context_mark: Any, mark: Any, line: str) -> Mistake | None:
@@ -56,8 +56,8 @@ def _begun(problem: str, context: str, context_mark: Any, mark: Any, line: str) 
         return Mistake(
             context_mark.line,
             context_mark.column,
-            "a text in quotes that does not end",
-            f"{rest[:1]} behind it",
+            "an unterminated quoted string",
+            f"a closing {rest[:1]}",
         )
     if "expected ':'" in problem:
         return Mistake(context_mark.line, context_mark.column, f"'{clip(rest.strip())}' alone", "KEY: VALUE")
@@ -66,7 +66,7 @@ def _begun(problem: str, context: str, context_mark: Any, mark: Any, line: str) 
         return Mistake(
             context_mark.line,
             context_mark.column,
-            f"{rest[0]} that is not closed in line {mark.line + 1}",
+            f"{rest[0]} that is still unclosed at line {mark.line + 1}",
             expected,
         )
     return None
@@ -80,10 +80,12 @@ def _stopped(problem: str, context: str, mark: Any, line: str) -> Mistake | None
         return Mistake(mark.line, braces.start(1), f"{excerpt} without quotes", f'"{excerpt}"')
     column = mark.column - 1 if line[mark.column - 1 : mark.column] == "*" else mark.column
     if line[column : column + 1] in _FIRST_OF_NONE and column < len(line):
-        return Mistake(mark.line, column, f"a text that begins with {line[column]}", "quotes around it")
+        return Mistake(mark.line, column, f"a string that starts with {line[column]}", "quotes around it")
     if "block" in context and problem.startswith("did not find expected") and not line[: mark.column].strip():
-        found = f"a line that begins in column {mark.column + 1}"
-        return Mistake(mark.line, mark.column, found, "the column of those it belongs to")
+        found = f"a line that starts in column {mark.column + 1}"
+        return Mistake(
+            mark.line, mark.column, found, "the same indentation as the other entries of its block"
+        )
     return None
 
 

@@ -80,8 +80,8 @@ class Write(Model):
         None,
         min_length=1,
         max_length=1000,
-        description="Calculates what the device gets for a `value` that is written, if the tag's `expr` "
-        "cannot be reversed.",
+        description="Expression that calculates the value sent to the device from the written `value`, if "
+        "the tag's `expr` cannot be inverted.",
     )
     min: float | None = Field(None, description="Lowest value accepted, in the tag's unit.")
     max: float | None = Field(None, description="Highest value accepted, in the tag's unit.")
@@ -94,20 +94,20 @@ class Write(Model):
         "2s",
         validate_default=True,
         alias="within",
-        description="Longest time until the read-back shows the value.",
+        description="Maximum time until the read-back must return the written value.",
     )
     queue: Literal["every", "latest"] = Field(
         "every",
-        description="What happens to commands while another one for the tag is in progress. every: they "
-        "are sent one after the other; latest: only the newest is sent, the others are "
-        "rejected. Switches (a bool, a double point, a step, anything that is selected first) "
-        "never wait: they are rejected as busy.",
+        description="What happens to commands while another command for the tag is in progress. every: they "
+        "are sent in order; latest: only the newest is sent and the others are rejected. Switching commands "
+        "(a bool, a double point, a step, anything with select-before-operate) are never queued: they are "
+        "rejected as busy.",
     )
     role: Literal["viewer", "operator", "engineer", "administrator"] = Field(
         "operator",
-        description="The least role of a person who may write the tag, on the web console and through "
-        "servers with users. viewer: every user. Programs that the configuration admits are not asked for a "
-        "role.",
+        description="The minimum role that a user needs to write the tag, in the web console and through "
+        "servers with user accounts. viewer: every user. Programs that the configuration authorises need "
+        "no role.",
     )
 
     def problems(self) -> Iterable[Problem]:
@@ -139,8 +139,7 @@ class HomeAssistantTag(Model):
         None,
         min_length=1,
         max_length=64,
-        description="What it measures or switches, as Home Assistant calls it: `water`. Default: by the "
-        "unit.",
+        description="The Home Assistant device class, such as `water`. Default: derived from the unit.",
     )
 
 
@@ -149,14 +148,15 @@ class Tag(Model):
 
     scan: Name = Field("normal", description="Scan class that reads the tag.")
     description: Text = Field(
-        "", max_length=250, description="What the value is, for people: `Feed pump, speed`."
+        "", max_length=250, description="Human-readable description: `Feed pump, speed`."
     )
     unit: str = Field("", max_length=32, description="Engineering unit, as text.")
     expr: Text | None = Field(
         None,
         min_length=1,
         max_length=1000,
-        description="Calculates what the tag shows from the device's `value`: `value / 60`. See tags.md.",
+        description="Expression that calculates the tag's value from the device's `value`: `value / 60`. See "
+        "tags.md.",
     )
     convert: Convert | None = Field(None, description="Converts between two units: `{from: psi, to: bar}`.")
     result: Literal["float", "int", "bool", "string"] | None = Field(
@@ -170,24 +170,24 @@ class Tag(Model):
     deadband: Deadband = Field(
         0,
         validate_default=True,
-        description="Changes up to this size are not reported: a number in the tag's unit, or a share of "
-        "`range`.",
+        description="Changes up to this size are not reported: a number in the tag's unit, or a percentage "
+        "of `range`.",
     )
     priority: Literal["normal", "alarm"] = Field(
         "normal", description="alarm: values are delivered before all others."
     )
     alarm: TagAlarm | None = Field(
-        None, description="When the value is an alarm: `{high: 90, low: 10, deadband: 2}`. See alarms.md."
+        None, description="Alarm conditions: `{high: 90, low: 10, deadband: 2}`. See alarms.md."
     )
     labels: dict[int, Annotated[str, Field(max_length=128)]] = Field(
         default_factory=dict, alias="enum", description='Names of values: `{0: "off", 1: auto}`.'
     )
     flags: dict[Annotated[int, Field(ge=0, le=63)], Annotated[str, Field(max_length=128)]] = Field(
-        default_factory=dict, description="Names of single bits of a whole number: `{0: overload}`."
+        default_factory=dict, description="Names of the individual bits of an integer: `{0: overload}`."
     )
     attributes: Attributes = Field(
         default_factory=dict,
-        description="Names of your own for topics and `where`, in addition to the device's: `{group: "
+        description="Custom attributes for topics and `where`, in addition to the device's: `{group: "
         "alarms}`.",
     )
     home_assistant: HomeAssistantTag | None = Field(
@@ -197,7 +197,7 @@ class Tag(Model):
     out_of_range: OutOfRangeField = Field(
         "uncertain",
         validate_default=True,
-        description="Quality of values outside `range`: uncertain, good or bad (then no value is shown); "
+        description="Quality of values outside `range`: uncertain, good or bad (the value is then omitted); "
         "or `{below: good, above: bad}`.",
     )
     write: Write | None = Field(None, description="Makes the tag writable. Without it the tag is read-only.")
@@ -255,20 +255,26 @@ class Tag(Model):
         is_number = value_type in {ValueType.INT, ValueType.FLOAT}
         if self.deadband.percent and self.range is None:
             yield Problem(
-                ("deadband",), "a deadband in percent without range", "range: [low, high] beside it"
+                ("deadband",), "a percentage deadband without range", "range: [low, high] on the tag"
             )
         for key in ("range", "deadband"):
             if key in self.model_fields_set and not is_number:
-                yield Problem((key,), f"{key} of a {value_type.value}", f"no {key}, as only numbers have one")
+                yield Problem(
+                    (key,),
+                    f"{key} on a {value_type.value} tag",
+                    f"no {key}, because it only applies to numbers",
+                )
         if "out_of_range" in self.model_fields_set and self.range is None:
-            yield Problem(("out_of_range",), "out_of_range without range", "range: [low, high] beside it")
+            yield Problem(("out_of_range",), "out_of_range without range", "range: [low, high] on the tag")
         if self.flags and value_type is not ValueType.INT:
-            yield Problem(("flags",), f"flags of a {value_type.value}", "whole numbers without scale")
+            yield Problem(("flags",), f"flags on a {value_type.value} tag", "an integer tag without scale")
         yield from self._calculation_problems()
         if self.flags and self.labels:
-            yield Problem(("flags",), "flags and enum", "one of them")
+            yield Problem(("flags",), "both flags and enum", "only one of them")
         if self.labels and value_type not in {ValueType.INT, ValueType.BOOL}:
-            yield Problem(("enum",), f"enum of a {value_type.value}", "whole numbers without scale, or bool")
+            yield Problem(
+                ("enum",), f"enum on a {value_type.value} tag", "an integer tag without scale, or a bool tag"
+            )
         if self.alarm is not None:
             alarm_problems = self.alarm.problems_with(
                 value_type, value_range=self.range, labels=self.labels.values(), flags=self.flags.values()
@@ -286,19 +292,23 @@ class Tag(Model):
                 if getattr(self.write, key) is not None and not is_number:
                     yield Problem(
                         ("write", key),
-                        f"{key} of a {value_type.value}",
-                        f"no {key}, as only numbers have one",
+                        f"{key} on a {value_type.value} tag",
+                        f"no {key}, because it only applies to numbers",
                     )
 
     def _calculation_problems(self) -> Iterable[Problem]:
         if self.convert is not None and self.expr is not None:
-            yield Problem(("convert",), "convert and expr", "one of them")
+            yield Problem(("convert",), "both convert and expr", "only one of them")
         if self.convert is not None and self.unit not in {"", self.convert.to}:
-            yield Problem(("unit",), f"{self.unit} with convert to {self.convert.to}", "the same, or no unit")
+            yield Problem(
+                ("unit",), f"{self.unit} with convert to {self.convert.to}", "the same unit, or no unit"
+            )
         if self.result is not None and self.expr is None:
-            yield Problem(("result",), "result without expr", "expr: beside it")
+            yield Problem(("result",), "result without expr", "expr: together with result")
         if self.write is not None and self.write.expr is not None and self.expr is None:
-            yield Problem(("write", "expr"), "expr of write without expr", "expr: of the tag beside it")
+            yield Problem(
+                ("write", "expr"), "expr in write without expr on the tag", "expr: on the tag as well"
+            )
 
 
 def has_alarm(model: Tag) -> bool:

@@ -20,5 +20,5 @@ class TagSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def path(self) -> tuple[PathPart, ...]:
-        """The field path at which it is written."""
+        """The field path at which the tag is declared."""
         return self.written or ("devices", self.point.device, "tags", self.name)

@@ -16,7 +16,10 @@ _EPOCH: Final = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 
 
 def moment_ns(text: str, now_ns: int, zone: datetime.tzinfo | None = None) -> int:
-    """Return ns since 1970, and 0 for earlier times. `zone` replaces the machine's. Raises `ValueError`."""
+    """Parse a time into nanoseconds since 1970, or 0 for earlier times. Raises `ValueError`.
+
+    `zone` overrides the machine's time zone.
+    """
     time_text = text.strip()
     if time_text == "now":
         return now_ns
@@ -26,8 +29,8 @@ def moment_ns(text: str, now_ns: int, zone: datetime.tzinfo | None = None) -> in
         moment = _parsed(time_text, zone)
     except (ValueError, OverflowError, OSError):
         raise ValueError(
-            f"found {shown(text)}, expected a time such as now, -2h, 2026-05-01, 2026-05-01T12:00 (of this "
-            "machine's zone) or 2026-05-01T12:00:00Z"
+            f"found {shown(text)}, expected a time such as now, -2h, 2026-05-01, 2026-05-01T12:00 (local "
+            "time) or 2026-05-01T12:00:00Z"
         ) from None
     since = moment - _EPOCH
     return max((since.days * 86_400 + since.seconds) * 1_000_000_000 + since.microseconds * 1000, 0)

@@ -20,10 +20,10 @@ class TlsKeys(Model):
     """
 
     transport: Literal["tcp", "tls"] = Field(
-        "tcp", description="tcp, or tls: both ends show certificates, and everything is encrypted."
+        "tcp", description="tcp, or tls: encrypted, with certificates on both sides."
     )
     ca: Annotated[str, FileRef()] | None = Field(
-        None, description="CA certificates that verify the other end (PEM). Only with tls."
+        None, description="CA certificates used to verify the peer (PEM). Only with tls."
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="The gateway's certificate (PEM). Only with tls."
@@ -44,6 +44,6 @@ class TlsKeys(Model):
             if self.transport == "tcp" and key in self.model_fields_set:
                 yield Problem((key,), f"{key} with transport: tcp", f"no {key}, or transport: tls")
             elif self.transport == "tls" and key in self.needed and getattr(self, key) is None:
-                yield Problem((), f"no '{key}'", f"{key}: both sides show certificates")
+                yield Problem((), f"no '{key}'", f"{key}: mutual TLS is required")
         if (self.cert is None) is not (self.key_file is None):
-            yield Problem((), "cert or key_file alone", "both or none of them")
+            yield Problem((), "only one of cert and key_file", "both or neither")

@@ -33,12 +33,12 @@ def read_toml(data: bytes, file: str) -> Mapping:
     except UnicodeDecodeError as error:
         raise ConfigError(f"{file}:1:1: found the byte 0x{data[error.start]:02x}, expected UTF-8") from None
     except RecursionError:
-        raise ConfigError(f"{file}:1:1: found too many levels, expected a flatter file") from None
+        raise ConfigError(f"{file}:1:1: found too many nesting levels, expected less nesting") from None
     except tomllib.TOMLDecodeError as error:
         match = _LINE.search(str(error))
         line_column = f"{match[1]}:{match[2]}" if match else "1:1"
         reason = _LINE.sub("", str(error)).replace("(at )", "").strip()
-        raise ConfigError(f"{file}:{line_column}: found broken TOML ({reason}), expected TOML 1.0") from None
+        raise ConfigError(f"{file}:{line_column}: found invalid TOML ({reason}), expected TOML 1.0") from None
     positions = dict(_places(text, file))
     root = _tree(value, (), positions, FilePosition(file, 1, 1))
     assert isinstance(root, Mapping)
@@ -48,7 +48,7 @@ def read_toml(data: bytes, file: str) -> Mapping:
 def _tree(value: Any, path: Path, positions: dict[Path, FilePosition], around: FilePosition) -> Node:
     position = positions.get(path, around)
     if len(path) > DEPTH_MAX:
-        raise ConfigError(f"{position}: found more than {DEPTH_MAX} levels, expected a flatter file")
+        raise ConfigError(f"{position}: found more than {DEPTH_MAX} nesting levels, expected less nesting")
     if isinstance(value, dict):
         node = Mapping(position)
         for key, child in value.items():

@@ -21,7 +21,7 @@ _NOT_IN_TOPICS: Final = re.compile(r"[+#/\0]")
 
 
 class Use(NamedTuple):
-    """One use of a topic: the position of the topic, its purpose, and the point or device that has it."""
+    """One use of a topic: its file position, its purpose, and the point or device that uses it."""
 
     place: FilePosition
     purpose: str  # such as "publish", "commands", "reply" or "status"
@@ -43,7 +43,7 @@ class Topics:
         self.names: Final = names
         """The values of {gateway} and, if there is one, {site}."""
         self.uplinks: Final = uplinks
-        """The uplinks without errors."""
+        """The valid uplinks."""
         self.uplink_names: Final = uplink_names
         """The names of all uplinks."""
         self._placeholders: Final = placeholders
@@ -51,27 +51,33 @@ class Topics:
         self._topics: Final[dict[tuple[str, str], Use]] = {}  # by broker and topic
         self._brokers: Final[dict[str, str]] = {}  # by uplink
         self._clashes: Final[set[tuple[FilePosition, FilePosition]]] = set()
-        self._limited: Final[set[FilePosition]] = set()  # topics that their broker rejects
-        self._subscribed: Final[dict[str, set[str]]] = {}  # by uplink, as written
+        self._limited: Final[set[FilePosition]] = set()  # positions of topics that their broker rejects
+        self._subscribed: Final[dict[str, set[str]]] = {}  # uplink → subscribed topic templates
 
     def uplink(self, name: str, node: Node) -> UplinkSpec | None:
-        """Return the uplink that the key `uplink` of a node names, if it is usable. Report an unknown one."""
+        """Return the uplink that a node's `uplink` key names, or None if it is unusable.
+
+        Report an error if it is unknown.
+        """
         if name not in self.uplink_names:
             position = locate(node, ("uplink",), node.place)
             self._faults.add((position, f"no uplink '{clip(name)}'", choice(name, self.uplink_names)))
         return self.uplinks.get(name)
 
     def of_gateway(self, text: str) -> str:
-        """Fill in {gateway} and {site}."""
+        """Return the topic with {gateway} and {site} filled in."""
         return topic_of(text, {"site": "", **self.names})
 
     def reserve(self, name: str, text: str, node: Node, *, purpose: str, owner: str) -> str:
-        """Check and claim the keys `uplink` and `topic` of a node. Return the topic as sent, or ""."""
+        """Validate a node's `uplink` and `topic` keys and claim the topic.
+
+        Return the rendered topic, or "" on error.
+        """
         position, uplink = locate(node, ("topic",), node.place), self.uplink(name, node)
         if uplink is not None and not uplink.model.takes_documents:
-            found = f"an uplink of kind {uplink.kind}, which takes no {purpose}"
+            problem = f"an uplink of kind {uplink.kind}, which does not support {purpose}"
             self._faults.add(
-                (locate(node, ("uplink",), node.place), found, "one that has topics, such as mqtt")
+                (locate(node, ("uplink",), node.place), problem, "an uplink that has topics, such as mqtt")
             )
         if not self.check(text, position, known=("site", "gateway")) or uplink is None:
             return ""
@@ -88,7 +94,7 @@ class Topics:
                 self.claim(uplink, topic, Use(position, "status", uplink.name))
 
     def count_subscription(self, uplink: UplinkSpec, text: str, position: FilePosition) -> None:
-        """Count a topic as written, and report the first that exceeds the broker's subscriptions."""
+        """Count a subscription to a topic template, and report the first that exceeds the broker's limit."""
         topics = self._subscribed.setdefault(uplink.name, set())
         if text in topics:
             return
@@ -99,13 +105,16 @@ class Topics:
             report((position, f"{len(topics)} rules that subscribe", expected))
 
     def check(self, text: str, position: FilePosition, known: Collection[str] = ()) -> bool:
-        """Return whether a topic is valid. `known`: its placeholders. Default: those of publish rules."""
+        """Return whether a topic is valid.
+
+        `known` lists the allowed placeholders, by default those of publish rules.
+        """
         known = known or self._placeholders
-        is_sound = True
+        is_valid = True
         for match in _PIECE.finditer(text):
             name = match[1]
             if match[2]:
-                self._faults.add((position, f"'{match[2]}' alone in {shown(text)}", "{name}"))
+                self._faults.add((position, f"an unmatched '{match[2]}' in {shown(text)}", "{name}"))
             elif name in {"site", "gateway"} and name not in self.names:
                 self._faults.add(
                     (position, f"{{{name}}} in {shown(text)}", f"gateway: {{{name}: …}} in the main file")
@@ -116,11 +125,11 @@ class Topics:
                 self._faults.add((position, f"unknown placeholder {{{clip(name)}}}", f"{listed}{hint}"))
             else:
                 continue
-            is_sound = False
+            is_valid = False
         if error := _fault_of_topic(_PIECE.sub("x", text)):
-            self._faults.add((position, f"{error} in {shown(text)}", "a topic to publish to"))
-            is_sound = False
-        return is_sound
+            self._faults.add((position, f"{error} in {shown(text)}", "a valid topic for publishing"))
+            is_valid = False
+        return is_valid
 
     def check_fixed(self, text: str, position: FilePosition) -> bool:
         """Return whether a topic is valid and has no placeholder but {gateway} and {site}."""
@@ -130,12 +139,15 @@ class Topics:
                 self._faults.add((position, f"'{clip(match[0])}' in {shown(text)}", f"only {listed}"))
                 return False
         if error := _fault_of_topic(_PIECE.sub("x", text)):
-            self._faults.add((position, f"{error} in {shown(text)}", "a topic to publish to"))
+            self._faults.add((position, f"{error} in {shown(text)}", "a valid topic for publishing"))
             return False
         return True
 
     def claim(self, uplink: UplinkSpec, topic: str, use: Use) -> None:
-        """Record a use of a topic. If it has another use at that broker, report one example per pair."""
+        """Record a use of a topic.
+
+        If it conflicts with another use on that broker, report one example per pair.
+        """
         problem = None if use.place in self._limited else uplink.model.topic_problem(topic, use.purpose)
         if problem is not None:
             self._limited.add(use.place)
@@ -152,12 +164,12 @@ class Topics:
             is_of_tag = "/" in use.owner or " of " in use.owner
             part = "{device} and {tag}" if is_of_tag else "{device}"
             is_other = use.owner.partition("/")[0] != first.owner.partition("/")[0]
-            or_field = ", or a field from device" if use.purpose == "publish" and is_other else ""
-            expected = f"{part} in it{or_field}: it is the topic of {first.owner} too"
+            or_field = ", or a field whose source is device" if use.purpose == "publish" and is_other else ""
+            expected = f"{part} in the topic{or_field}: it is also the topic of {first.owner}"
         elif {first.purpose, use.purpose} == {"publish", "commands"}:
-            expected = f"another one: what is published to {first.owner} would come back as a command"
+            expected = f"another topic: messages published for {first.owner} would be received as commands"
         else:
-            expected = f"another one: it is the topic of {first.owner} ({first.purpose})"
+            expected = f"another topic: it is already the topic of {first.owner} ({first.purpose})"
         if first.place != use.place:
             expected += f" (first: {first.place})"
         self._faults.add((use.place, found, expected))
@@ -183,7 +195,7 @@ def _fault_of_topic(text: str) -> str:
         if character in text:
             return f"the wildcard {character}"
     if text.startswith("$") and not text.startswith(CLOUD_TOPICS):
-        return "$ at the beginning"
+        return "a leading $"
     if not text.isprintable():
         return "a control character"
     return ""

@@ -133,7 +133,7 @@ class Percent(msgspec.Struct, frozen=True):
         def parse(value: object) -> float:
             if isinstance(value, str) and (match := _PERCENT.fullmatch(value)) and float(match[1]) <= 100:
                 return float(match[1])
-            raise fault(shown(value), "a share from 0% to 100%, such as 30%")
+            raise fault(shown(value), "a percentage from 0% to 100%, such as 30%")
 
         return core_schema.no_info_plain_validator_function(parse)
 
@@ -159,7 +159,8 @@ class Deadband(msgspec.Struct, frozen=True):
             if isinstance(value, str) and (match := _PERCENT.fullmatch(value)) and float(match[1]) <= 100:
                 return cls(percent=float(match[1]))
             raise fault(
-                shown(value), "a number of 0 or more in the tag's unit, or a share of its range such as 2%"
+                shown(value),
+                "a non-negative number in the tag's unit, or a percentage of its range such as 2%",
             )
 
         return core_schema.no_info_plain_validator_function(parse)
@@ -258,7 +259,7 @@ def url(value: object, ports: dict[str, int]) -> tuple[str, HostPort]:
     except ValueError:
         raise fault(shown(value), schemes) from None
     if "@" in parts.netloc:
-        raise fault("a user name or password in the URL", "username: and password_file: beside it")
+        raise fault("a user name or password in the URL", "the separate keys username: and password_file:")
     if (
         parts.scheme not in ports
         or not parts.netloc
@@ -288,7 +289,7 @@ class FileRef(msgspec.Struct, frozen=True):
                 if credential_name(value) == "":
                     raise fault(shown(value), "credential:NAME, with letters, digits and . _ - in NAME")
                 return value
-            raise fault("a value that is no path" if self.secret else shown(value), "the path of a file")
+            raise fault("a value that is not a path" if self.secret else shown(value), "the path of a file")
 
         return core_schema.no_info_plain_validator_function(parse)
 
@@ -309,7 +310,9 @@ ms.
 # Limit (Configuration): A name, such as that of a link, device or tag.
 # Beyond: The configuration is rejected.
 NAME_SIZE_MAX: Final = 128
-NAME_EXPECTED: Final = "a name of at most 128 characters: letters, digits, and after the first also . _ -"
+NAME_EXPECTED: Final = (
+    "a name of at most 128 characters: letters, digits and, after the first character, . _ -"
+)
 _NAME: Final = re.compile(NAME[1:-1])
 
 

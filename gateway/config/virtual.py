@@ -27,34 +27,37 @@ class VirtualTag(Tag):
     expr: Text = Field(
         min_length=1,
         max_length=1000,
-        description="Calculates the tag from other tags: `pump-1/power + pump-2/power`. Tags of the same "
-        "device need only their name. See tags.md.",
+        description="Expression that calculates the tag from other tags: `pump-1/power + pump-2/power`. Tags "
+        "of the same device need only their name. See tags.md.",
     )
     scan: Name = Field(
-        "", description="Scan class that calculates the tag. Default: each time one of its tags is read."
+        "", description="Scan class that calculates the tag. Default: whenever one of its input tags is read."
     )
     start: bool | int | float | str | None = Field(
-        None, description="First value of `prev`, the tag's own last value."
+        None, description="Initial value of `prev`, the tag's previous value."
     )
 
     tolerance: float | None = Field(
         None,
         ge=0,
-        description="With `median(…)`: how far its tags may differ. Beyond, the result is uncertain.",
+        description="With `median(…)`: how far its inputs may differ. If they differ more, the result is "
+        "uncertain.",
     )
 
     learn: Annotated[int | None, Duration("1h", "90d")] = Field(
         None,
-        description="With `outlier(…)`, `season(…)` and `unusual(…)`: the time they learn from. Default: 7d.",
+        description="With `outlier(…)`, `season(…)` and `unusual(…)`: the length of the learning period. "
+        "Default: 7d.",
     )
 
     every: Text | None = Field(
         None,
-        description="Aggregates over fixed spans: 15m, 8h, day, week, month or year.",
+        description="Aggregates over fixed periods: 15m, 8h, day, week, month or year.",
     )
     offset: Annotated[int | None, Duration("0s", "365d")] = Field(
         None,
-        description="With `every`: starts the spans this much later in local time: 6h for shifts from 06:00.",
+        description="With `every`: shifts the start of the periods by this much in local time: 6h for shifts "
+        "that start at 06:00.",
     )
     over: Annotated[int | None, Duration("10s", "31d")] = Field(
         None, description="Aggregates over a sliding window: 1h."
@@ -66,11 +69,13 @@ class VirtualTag(Tag):
         max_length=1000,
         description="Aggregates over each period during which this is true: `running`.",
     )
-    so_far: bool = Field(False, description="With `every` or `while`: shows the span that is under way.")
+    so_far: bool = Field(
+        False, description="With `every` or `while`: reports the running result of the current period."
+    )
     late: Annotated[int | None, Duration("1s", "31d")] = Field(
         None,
-        description="With `every`: for this long, a finished span is reported again when late values change "
-        "it.",
+        description="With `every`: for this long, a finished period is reported again when late values "
+        "change it.",
     )
 
     def value_type(self) -> ValueType:
@@ -93,8 +98,8 @@ class VirtualTag(Tag):
 
             yield from window_problems(self)
         if self.write is not None:
-            found = "write of a tag that is calculated from others"
-            yield Problem(("write",), found, "write at a tag of a device")
+            problem = "write on a calculated tag"
+            yield Problem(("write",), problem, "write only on a tag that is read from a device")
 
 
 def is_read(model: Tag) -> bool:
@@ -123,7 +128,9 @@ class VirtualDevice(Device):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if "demote" in self.model_fields_set:
-            yield Problem(("demote",), "demote of a device without a link", "no demote, as nothing is read")
+            yield Problem(
+                ("demote",), "demote on a device without a link", "no demote, because nothing is read"
+            )
 
 
 _OF_ONE_TAG: Final = frozenset({"scan", "write"})

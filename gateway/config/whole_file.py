@@ -32,12 +32,17 @@ def opening_with(opener: Callable[[str, int], int]) -> Iterator[None]:
 
 
 def read_regular(path: Path, bytes_max: int = CONFIG_BYTES_MAX) -> bytes:
-    """As `read_whole`, for a file that is read more than once. Raises `OSError` for a pipe or a device."""
+    """Read like `read_whole`, for a file that is read more than once.
+
+    Raises `OSError` for a pipe or a device.
+    """
     mode = path.stat().st_mode
     if stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode):
-        raise OSError(errno.EINVAL, "not a file but a pipe or socket", path)
+        raise OSError(errno.EINVAL, "is a pipe or socket, not a regular file", path)
     if stat.S_ISCHR(mode) or stat.S_ISBLK(mode):
-        raise OSError(errno.EINVAL, "not a file but a device, which may block or be larger than memory", path)
+        raise OSError(
+            errno.EINVAL, "is a device, not a regular file; it may block or be larger than memory", path
+        )
     return read_whole(path, bytes_max)
 
 
@@ -51,7 +56,7 @@ def read_whole(path: Path, bytes_max: int = CONFIG_BYTES_MAX) -> bytes:
         data = first + file.read(bytes_max + 1) if _may_fit(path, bytes_max) else None
     if data is None or len(data) > bytes_max:
         raise OSError(
-            errno.EFBIG, f"larger than {bytes_max / 1e6:g} MB, the most that such a file may have", path
+            errno.EFBIG, f"exceeds the size limit of {bytes_max / 1e6:g} MB for this kind of file", path
         )
     return data
 
@@ -75,7 +80,10 @@ def _open_at_once(path: str, flags: int) -> int:
 
 
 def _start_reading(descriptor: int, path: Path) -> bytes:
-    """Make a file blocking, unless it is a pipe without a writer. Return the bytes that the test has read."""
+    """Switch a file to blocking mode and return any bytes read while checking it.
+
+    Raise `OSError` for a pipe without a writer.
+    """
     first = b""
     if stat.S_ISFIFO(os.fstat(descriptor).st_mode):
         poll = select.poll()
@@ -83,7 +91,7 @@ def _start_reading(descriptor: int, path: Path) -> bytes:
         if not poll.poll(WRITER_WAIT_S * 1000):
             with suppress(BlockingIOError):  # there is a writer, and it is slow
                 if not (first := os.read(descriptor, 1)):
-                    raise OSError(errno.ENXIO, "not a file but a pipe without a writer", path)
+                    raise OSError(errno.ENXIO, "is a pipe without a writer", path)
     os.set_blocking(descriptor, True)
     return first
 

@@ -14,11 +14,11 @@ from gateway.core.time_spans import CALENDAR_UNITS, DAY_S, OVER_NUMBERS, OVER_TR
 
 _CALL: Final = re.compile(r"\s*([a-z]+)\s*\((.*)\)\s*", re.DOTALL)
 _OTHERS: Final = ("scan", "start", "tolerance", "result", "learn")
-_EVERY: Final = "a part of a day such as 15m or 1h, day, week, month, or year"
+_EVERY: Final = "a duration that divides a day evenly, such as 15m or 1h, or day, week, month or year"
 _ARGUMENTS: Final = {
     "percentile": "percentile(level, 95), with a number from 0 to 100",
-    "until": "until(level, 100), with the number that is to be reached",
-    "stuck": "stuck(flow), or stuck(flow, 0.1) with how much it may move",
+    "until": "until(level, 100), with the target value",
+    "stuck": "stuck(flow), or stuck(flow, 0.1) with the tolerated variation",
 }
 _OPTIONAL: Final = ("stuck",)
 PERCENT_MAX: Final = 100
@@ -26,7 +26,7 @@ LATE_SPANS_MAX: Final = 1000  # maximum finished spans that are retained for lat
 
 
 class WindowKeys(Protocol):
-    """The keys of a `VirtualTag` that describe a span of time."""
+    """The keys of a `VirtualTag` that describe a time window."""
 
     @property
     def expr(self) -> str: ...
@@ -98,19 +98,21 @@ def window_problems(tag: WindowKeys) -> Iterable[Problem]:
     """Validate a tag's time window keys and their combination."""
     if not tag.is_window:
         key = "so_far" if tag.so_far else "offset" if tag.late is None else "late"
-        yield Problem((key,), f"{key} without every", "every: beside it")
+        yield Problem((key,), f"{key} without every", "every: as well")
         return
     spans = {"every": tag.every, "over": tag.over, "while": tag.while_}
     span_keys = [key for key, value in spans.items() if value is not None]
     if len(span_keys) > 1:
-        yield Problem((span_keys[1],), " and ".join(span_keys), "one of them")
+        yield Problem((span_keys[1],), " and ".join(span_keys), "only one of them")
     if tag.so_far and tag.late is not None:
-        yield Problem(("late",), "late with so_far", "one of them: late is about finished spans")
+        yield Problem(("late",), "late with so_far", "only one of them: late applies to finished periods")
     if tag.so_far and tag.over is not None:
-        yield Problem(("so_far",), "so_far with over", "every, or no so_far: over always ends now")
+        yield Problem(
+            ("so_far",), "so_far with over", "every, or no so_far: a sliding window always ends now"
+        )
     for key in _OTHERS:
         if key in tag.model_fields_set:
-            yield Problem((key,), f"{key} of a tag over time", f"no {key}")
+            yield Problem((key,), f"{key} on a time window tag", f"no {key}")
     if tag.every is not None:
         yield from _every_problems(tag, tag.every)
     elif tag.late is not None:
@@ -134,13 +136,13 @@ def _every_problems(tag: WindowKeys, every: str) -> Iterable[Problem]:
             ("offset",), duration_text(tag.offset), f"whole seconds, less than {duration_text(limit_ns)}"
         )
     if tag.late is not None and tag.late > LATE_SPANS_MAX * length_ns:
-        found = f"late over {tag.late // length_ns} spans"
-        yield Problem(("late",), found, f"at most {LATE_SPANS_MAX} times every")
+        problem = f"late covering {tag.late // length_ns} periods"
+        yield Problem(("late",), problem, f"at most {LATE_SPANS_MAX} times the value of every")
 
 
 def _call_expected(expr: str) -> str:
     function = expr.partition("(")[0].strip()
     if function in _ARGUMENTS:
         return _ARGUMENTS[function]
-    hint = "; total or delta in place of sum" if function == "sum" else ""
-    return f"one function over time, of {', '.join((*OVER_NUMBERS, *OVER_TRUTH))}{hint}"
+    hint = "; use total or delta instead of sum" if function == "sum" else ""
+    return f"a single time window function, one of {', '.join((*OVER_NUMBERS, *OVER_TRUTH))}{hint}"

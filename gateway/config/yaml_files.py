@@ -47,15 +47,18 @@ def fault_of_name(name: str) -> str:
     """
     path = PurePosixPath(name)
     if not name or path.is_absolute() or str(path) != name or ".." in path.parts:
-        return "its name leads out of the configuration, expected one such as devices/press.yaml"
+        return (
+            "its name is not a path inside the configuration directory, expected one such as "
+            "devices/press.yaml"
+        )
     if path.suffix not in SUFFIXES:
         return "its name does not end in .yaml"
     if len(name) > NAME_CHARACTERS_MAX or len(path.parts) > DEPTH_MAX:
         return f"its name is too long, expected at most {NAME_CHARACTERS_MAX} characters"
     if any(part.startswith(".") for part in path.parts):
-        return "its name begins with a point, and such files are hidden"
+        return "its name starts with a dot, which makes it a hidden file"
     if path.parts[0] == FOLDER:
-        return f"{FOLDER}/ is for secrets, which are set by themselves"
+        return f"{FOLDER}/ is reserved for secrets, which are set separately"
     if any(not character.isprintable() or character in '\\*?[]"' for character in name):
-        return "its name has characters that files should not have, expected letters, digits and . _ -"
+        return "its name contains invalid characters, expected letters, digits and . _ -"
     return ""

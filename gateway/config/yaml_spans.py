@@ -1,7 +1,8 @@
-"""YAML as a tree whose scalars know their offsets in the text, so that they can be replaced in place.
+"""Parses YAML into a tree whose scalars record their offsets in the text, so that they can be replaced in
+place.
 
-Unlike `reader`, it accepts anchors, tags, repeated keys and several documents, and it keeps what comes
-before a syntax error: a file that the gateway refuses can still hold secrets.
+Unlike `reader`, it accepts anchors, tags, repeated keys and several documents, and it keeps everything before
+a syntax error: a file that the gateway rejects can still contain secrets.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ class Parsed(msgspec.Struct, frozen=True):
 
     documents: list[Leaf | Branch]
     leaves: list[Leaf]  # in the order of the text
-    is_whole: bool  # False: the parser stopped at an error
+    is_whole: bool  # False if the parser stopped at an error
 
 
 def parse(text: str) -> Parsed:

@@ -154,8 +154,8 @@ class Store(Part):
         for (lane, name), lag_bytes in orphans.items():
             if lag_bytes and (lane, name) not in self._told_orphans:
                 _log.warning(
-                    "the journal holds values of a rule that is no longer configured; they stay within its"
-                    " old bounds and are delivered should it come back",
+                    "the journal contains values of a rule that is no longer configured; they are kept "
+                    "within its previous limits and are delivered if the rule is restored",
                     extra={"rule": name, "lane": lane, "bytes": lag_bytes},
                 )
         self._told_orphans = set(orphans)
@@ -238,14 +238,16 @@ class Store(Part):
                 reason = (
                     "the disk is full"
                     if self.journal.is_full
-                    else "a buffer with full: block is at its bound"
+                    else "a buffer with full: block has reached its limit"
                 )
                 _log.error(
-                    "reading pauses, nothing is lost; it goes on by itself",
+                    "reading paused without data loss; it resumes automatically",
                     extra={"reason": reason, "directory": str(self.directory)},
                 )
             else:
-                _log.info("reading goes on, there is room again", extra={"directory": str(self.directory)})
+                _log.info(
+                    "reading resumed: space is available again", extra={"directory": str(self.directory)}
+                )
 
     def _spill_in_time(self, spool: Spool) -> None:
         spool.spill_late()
@@ -257,7 +259,7 @@ class Store(Part):
             self._is_short_of_memory = is_short
             if is_short:
                 _log.warning(
-                    "memory is short: values of rules with durability: spill go to disk",
+                    "low memory: writing values of rules with durability: spill to disk",
                     extra={"available_bytes": available, "below_bytes": LOW_MEMORY_BYTES},
                 )
 
@@ -271,9 +273,9 @@ class Store(Part):
         if self.journal.failure is not None:
             return ServiceHealth(reasons=(str(self.journal.failure),))
         if self.journal.is_full:
-            return ServiceHealth(reasons=("the disk is full, reading pauses",))
+            return ServiceHealth(reasons=("the disk is full, reading is paused",))
         if self.is_blocked():
-            return ServiceHealth(reasons=("a buffer is at its bound, reading pauses",))
+            return ServiceHealth(reasons=("a buffer has reached its limit, reading is paused",))
         return HEALTHY
 
     def components(self) -> tuple[Component, ...]:
@@ -301,9 +303,9 @@ class Store(Part):
         if self.journal.failure is not None:
             state, reason = ("live_only" if self.is_live_only else "failed"), str(self.journal.failure)
         elif any(lane.state is State.FULL for lane in stats.lanes):
-            state, reason = "full", f"no room on the disk of {self.directory}"
+            state, reason = "full", f"no space left on the disk of {self.directory}"
         elif stats.is_blocked:
-            state, reason = "full", "a buffer with full: block is at its bound"
+            state, reason = "full", "a buffer with full: block has reached its limit"
         committed = self.committed()
         spool = self.spool
         return JournalStatus(
@@ -335,7 +337,7 @@ class Store(Part):
         """Yield the metric for batches that were not stored because of a disk failure."""
         yield Family(
             name="gateway_journal_not_kept_batches_total",
-            help="Passed live while the disk was failed, kept nowhere.",
+            help="Batches delivered live without being stored, because of a disk failure.",
             kind="counter",
             samples=(Sample(self.not_kept),),
         )
@@ -356,7 +358,8 @@ class Store(Part):
         self._has_told = True
         if self._is_live_only_allowed:
             _log.error(
-                "the disk fails: values are delivered live and no longer kept", extra={"reason": str(error)}
+                "disk failure: values are delivered live and are no longer stored",
+                extra={"reason": str(error)},
             )
             self._live_only()
         else:
@@ -367,15 +370,15 @@ def _settings(site: Site) -> JournalSettings:
     """Return journal settings whose segments are small enough for the smallest limit, as limits are enforced
     per segment.
     """
-    usual = JournalSettings()
-    bounds = [segment_bytes(site, buffer, lane) for buffer in buffers_of(site) for lane in LANES]
+    default_settings = JournalSettings()
+    segment_limits = [segment_bytes(site, buffer, lane) for buffer in buffers_of(site) for lane in LANES]
     journal = site.journal
     if journal.history is not None:
-        bounds.append(journal.history.max_bytes // HISTORY_SEGMENTS_MIN)
+        segment_limits.append(journal.history.max_bytes // HISTORY_SEGMENTS_MIN)
     return JournalSettings(
         commit_interval_ms=max(1, journal.commit_ns // 1_000_000),
         group_bytes=journal.commit_bytes,
-        segment_bytes=min([usual.segment_bytes, *bounds]),
+        segment_bytes=min([default_settings.segment_bytes, *segment_limits]),
         cursor_save_ms=CURSOR_SAVE_MS,
         compression=Compression(journal.compression),
     )

@@ -50,9 +50,9 @@ def watchdog_s(environ: Mapping[str, str] = os.environ) -> float | None:
 
 
 def set_watchdog(limit_s: float | None = None) -> None:
-    """Change the watchdog's limit, if there is a watchdog. The default is the limit of the unit."""
-    if (usual_s := watchdog_s()) is not None:
-        notify_systemd(f"WATCHDOG_USEC={round(max(usual_s, limit_s or 0) * 1e6)}")
+    """Change the watchdog timeout, if the watchdog is enabled. The default is the systemd unit's timeout."""
+    if (default_s := watchdog_s()) is not None:
+        notify_systemd(f"WATCHDOG_USEC={round(max(default_s, limit_s or 0) * 1e6)}")
 
 
 class Watchdog:
@@ -95,11 +95,15 @@ class Watchdog:
             self._missed += 1
             facts = {"lanes": ", ".join(unresponsive), "silent_s": round(self._missed * every_s, 1)}
             if self._missed == 1:
-                _log.error("the journal does not answer: its disk hangs", extra=facts)
+                _log.error("the journal is not responding: disk I/O is hanging", extra=facts)
             if self._limit_s is not None and self._missed == int(self._limit_s / every_s) - 1:
-                _log.critical("the journal does not answer: systemd will end this process", extra=facts)
+                _log.critical(
+                    "the journal is not responding: systemd will terminate this process", extra=facts
+                )
         elif self._missed:
-            _log.warning("the journal answers again", extra={"silent_s": round(self._missed * every_s, 1)})
+            _log.warning(
+                "the journal is responding again", extra={"silent_s": round(self._missed * every_s, 1)}
+            )
             self._missed = 0
         status_line = (
             f"the journal does not answer ({', '.join(unresponsive)})" if unresponsive else self._status()
@@ -113,6 +117,6 @@ class Watchdog:
             try:
                 self._notify("\n".join(lines))
             except BlockingIOError:  # never delay values for systemd; the next heartbeat retries
-                _log.debug("systemd reads nothing at the moment")
+                _log.debug("the systemd notification socket is full")
             else:
                 self._said = status_line

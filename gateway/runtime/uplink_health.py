@@ -1,4 +1,4 @@
-"""The facts about one uplink for the health model."""
+"""Derives the health state, reason and pending work of an uplink."""
 
 from __future__ import annotations
 
@@ -17,16 +17,19 @@ SILENT_NS_MAX: Final = 30_000_000_000  # time allowed to connect or to receive a
 def why_silent(report: UplinkReport, silent_ns: int) -> str:
     """Return why an uplink has delivered nothing for too long, or an empty string."""
     if report.refusal:
-        return f"is refused: {report.refusal}"
+        return f"is rejected: {report.refusal}"
     if silent_ns < SILENT_NS_MAX:
         return ""
     if report.state is not LinkState.UP:
-        return f"is not connected for {duration(silent_ns / 1e9)}: {report.error or 'no answer'}"
-    return f"gets no acknowledgement for {duration(silent_ns / 1e9)}"
+        return f"has been disconnected for {duration(silent_ns / 1e9)}: {report.error or 'no answer'}"
+    return f"has received no acknowledgement for {duration(silent_ns / 1e9)}"
 
 
 def assess(report: UplinkReport, silent_ns: int, store: RefusedMessages) -> tuple[ComponentState, str]:
-    """Return the state of an uplink and its reason. A short reconnection is not a finding."""
+    """Return the state of an uplink and the reason for it.
+
+    A brief reconnection does not count as a problem.
+    """
     if stall_reason := why_silent(report, silent_ns):
         return (ComponentState.DEGRADED if report.is_up else ComponentState.DOWN), stall_reason
     if findings := "; ".join(
@@ -39,22 +42,27 @@ def assess(report: UplinkReport, silent_ns: int, store: RefusedMessages) -> tupl
 
 
 def pending_work(batches: int, store: RefusedMessages) -> tuple[int, str]:
-    """Return the amount and unit of an uplink's pending work: its backlog and its refused messages."""
+    """Return the amount and unit of an uplink's pending work: its backlog and its rejected messages."""
     if not (messages := store.messages):
         return batches, "batches"
     return batches + messages, "batches and messages" if batches else "messages"
 
 
 def orphaned_components(stores: Mapping[str, RefusedMessages]) -> Iterator[Component]:
-    """Yield a degraded uplink for each store that holds something although its uplink is not configured."""
+    """Yield a degraded component for each removed uplink whose store of rejected messages is not empty or has
+    an error.
+    """
     for name, store in stores.items():
         if not store.is_orphaned:
             continue
         stranded = (
-            f"it is not configured, but has refused messages on disk: {store.messages}; {ORPHAN_ADVICE},"
-            " see `gateway uplinks refused`"
+            f"it is not configured, but has rejected messages on disk: {store.messages}; {ORPHAN_ADVICE}, "
+            "see `gateway uplinks refused`"
         )
-        unreadable = store.error and f"it is not configured, and its refused messages fail: {store.error}"
+        unreadable = (
+            store.error
+            and f"it is not configured, and its store of rejected messages has an error: {store.error}"
+        )
         findings = (stranded if store.messages else "", unreadable, _describe_damage(store))
         if reason := "; ".join(filter(None, findings)):
             yield Component(
@@ -66,21 +74,20 @@ def _describe_damage(store: RefusedMessages) -> str:
     if not (files := store.contents.damaged):
         return ""
     return (
-        f"refused messages were lost, because their file was damaged: {', '.join(map(str, files))};"
-        f" delete it, or run `gateway uplinks discard {store.path.stem} --all`"
+        f"rejected messages were lost because their file was damaged: {', '.join(map(str, files))}; delete "
+        f"it, or run `gateway uplinks discard {store.path.stem} --all`"
     )
 
 
 def _describe_refused(store: RefusedMessages) -> str:
     if store.error:
-        return f"refused messages cannot be stored: {store.error}"
+        return f"cannot store rejected messages: {store.error}"
     rejected_topics = [topic for topic in store.topics.values() if not topic.is_open]
     if not rejected_topics:
         return ""
     messages = sum(store.contents.topics.get(topic.name, (0, 0))[0] for topic in rejected_topics)
     more = f" and {len(rejected_topics) - 1} more" if len(rejected_topics) > 1 else ""
     return (
-        f"the topic {rejected_topics[0].text}{more} is refused: {rejected_topics[0].reason}; messages on "
-        f"disk: {messages},"
-        " see `gateway uplinks refused`"
+        f"the topic {rejected_topics[0].text}{more} is rejected: {rejected_topics[0].reason}; messages on "
+        f"disk: {messages}, see `gateway uplinks refused`"
     )

@@ -51,7 +51,7 @@ from gateway.pipeline.views.source import UplinkStatus
 from gateway.runtime.foreign_uplinks import FailedUplink, GuardedUplink
 from gateway.runtime.uplink_health import assess, orphaned_components, pending_work, why_silent
 
-if TYPE_CHECKING:  # rarely needed
+if TYPE_CHECKING:  # imported lazily, because it is rarely needed
     from gateway.pipeline.delivery.refused_requests import RefusedRequests
 
 _log = logging.getLogger("gateway.uplink")
@@ -77,7 +77,9 @@ class RunningUplink(msgspec.Struct):
         return f"uplink {self.spec.name}"
 
     def silent_ns(self, report: UplinkReport, now_ns: int) -> int:
-        """Record the progress in `report`, and return for how long it has had work and delivered nothing."""
+        """Record the progress in `report`, and return how long the uplink has had pending work without
+        delivering anything.
+        """
         if self.delivered != report.acknowledged or (report.is_up and self.uplink.is_idle):
             self.delivered, self.delivered_ns = report.acknowledged, now_ns
         return now_ns - self.delivered_ns
@@ -208,7 +210,7 @@ class Uplinks(FlowService[Compiled]):
         """Publish one message on an uplink. Implements `UplinkMessages.publish`."""
         running = self._running.get(uplink)
         if self._is_stopping or running is None or not implements(running.uplink, TakesDocuments):
-            raise LinkError(f"uplink {uplink} does not run")
+            raise LinkError(f"uplink {uplink} is not running")
         if self._policy.is_used_up(uplink) and not is_urgent:
             raise LinkError(self._policy.reason(uplink))
         return await running.uplink.publish_document(topic, payload)
@@ -216,7 +218,7 @@ class Uplinks(FlowService[Compiled]):
     async def _accept_document(self, uplink: str, topic: bytes, payload: bytes) -> None:
         intakes = self._ports.service(UplinkIntakes)
         if intakes is None:
-            raise StorageError("documents are not served now")
+            raise StorageError("documents are not being accepted at the moment")
         file_name = topic.decode(errors="replace").replace("/", "-")
         await intakes.intake_of(uplink).accept(payload, file_name=file_name)
 
@@ -250,12 +252,12 @@ class Uplinks(FlowService[Compiled]):
         try:
             uplink: object = parts.make_uplink(ports)
             if not isinstance(uplink, Uplink):
-                raise TypeError(f"found {type(uplink).__name__}, which lacks a part of Uplink")
+                raise TypeError(f"found {type(uplink).__name__}, which does not fully implement Uplink")
             return uplink if is_shipped(spec.kind) else GuardedUplink(uplink, spec)
         # one failing uplink must not stop the others; the traceback is logged
         except Exception as error:  # noqa: BLE001
-            _log.exception("uplink cannot be made", extra={"uplink": name, "kind": spec.kind})
-            return FailedUplink(f"its kind, {spec.kind}, fails: {type(error).__name__}: {error}")
+            _log.exception("cannot create uplink", extra={"uplink": name, "kind": spec.kind})
+            return FailedUplink(f"uplink kind {spec.kind} failed: {type(error).__name__}: {error}")
 
     def _commands_with(self, topics: Sequence[UplinkTopics]) -> UplinkCommands:
         """Return the command service of one uplink, which passes these topics on to features."""
@@ -264,8 +266,10 @@ class Uplinks(FlowService[Compiled]):
             try:
                 receive = entry.receiver(self._ports)
             except Exception as error:  # noqa: BLE001 - values must still be delivered
-                _log.exception("a feature cannot receive its topics", extra={"uplink": entry.uplink})
-                reason = f"{', '.join(entry.filters)} is not subscribed to: {type(error).__name__}: {error}"
+                _log.exception(
+                    "cannot set up a feature's topic subscriptions", extra={"uplink": entry.uplink}
+                )
+                reason = f"cannot subscribe to {', '.join(entry.filters)}: {type(error).__name__}: {error}"
                 self._topic_errors = (*self._topic_errors, reason)
             else:
                 filters = list(entry.filters.items())
@@ -325,11 +329,11 @@ class Uplinks(FlowService[Compiled]):
         have stored messages.
         """
         now_ns = self._clock.monotonic_ns()
-        silences, budgets = self._silence_warnings(), self._budget_warnings()
+        stalls, budgets = self._silence_warnings(), self._budget_warnings()
         for name, running in self._running.items():
             report, store = running.uplink.report(), self._refused.by_uplink[name]
             state, reason = assess(report, running.silent_ns(report, now_ns), store)
-            message = silences.get(name, "")
+            message = stalls.get(name, "")
             if name in budgets and not state.is_finding:
                 state, message = ComponentState.DEGRADED, budgets[name]
                 reason = message.removeprefix(f"uplink {name} ")
@@ -355,7 +359,10 @@ class Uplinks(FlowService[Compiled]):
         return {warning.split()[1]: warning for warning in self._policy.budgets.warnings()}  # "uplink NAME …"
 
     def _silence_warnings(self) -> dict[str, str]:
-        """Return the warning of each uplink that delivers nothing. If none delivers, all share one."""
+        """Return a warning for each stalled uplink.
+
+        If all uplinks are stalled, they share one combined warning.
+        """
         now_ns = self._clock.monotonic_ns()
         reports = {name: running.uplink.report() for name, running in self._running.items()}
         warnings = {
@@ -366,7 +373,7 @@ class Uplinks(FlowService[Compiled]):
         if len(warnings) < len(self._running):
             return warnings
         return dict.fromkeys(
-            warnings, f"nothing is delivered, values wait on disk: {'; '.join(warnings.values())}"
+            warnings, f"no uplink is delivering, values are buffered on disk: {'; '.join(warnings.values())}"
         )
 
     def status(self) -> tuple[UplinkStatus, ...]:
@@ -390,7 +397,7 @@ class Uplinks(FlowService[Compiled]):
         """Yield the metric for unexpected acknowledgements from brokers."""
         yield Family(
             name="gateway_uplink_stray_acknowledgements_total",
-            help="Acknowledgements of nothing that was sent: the broker has a fault.",
+            help="Acknowledgements that match no sent message, which indicates a broker error.",
             kind="counter",
             samples=tuple(
                 [
