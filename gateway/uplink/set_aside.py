@@ -29,20 +29,19 @@ class SetAside:
         """
         if self._is_new((tuple(context.values()), reason.split(":", maxsplit=1)[0])):
             _log.error(
-                "broker refuses a record for good, it is set aside; the next ones like it are only counted",
+                "broker permanently rejected a record, skipping it; similar records are only counted",
                 extra={"uplink": self._uplink, **context, **_place(entry), "reason": reason},
             )
 
     def count(self) -> None:
-        """Count a message that goes to the store of refused messages, which logs its topic."""
+        """Count a message that goes to the store of rejected messages, which logs its topic."""
         self._counters.quarantined += 1
 
     def unsaid(self, entry: Entry, error: Exception) -> None:
         """Count a record that could not be encoded according to its rule, which is an internal error."""
         if self._is_new((None, type(error).__name__)):
             _log.error(
-                "a record cannot be written as its rule says, it is set aside; the next ones like it are only"
-                " counted",
+                "cannot encode a record according to its rule, skipping it; similar records are only counted",
                 extra={"uplink": self._uplink, "stream": entry.stream, **_place(entry)},
                 exc_info=error,
             )

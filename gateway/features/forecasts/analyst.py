@@ -1,6 +1,6 @@
-"""The analyst of this machine, a process of its own: `python -m gateway.features.forecasts.analyst`.
+"""The local analyst, run as a child process: `python -m gateway.features.forecasts.analyst`.
 
-It reads one question from its standard input, answers on its standard output, and ends.
+It reads one request from standard input, writes the response to standard output, and exits.
 """
 
 from __future__ import annotations
@@ -12,22 +12,22 @@ import msgspec
 
 from gateway.features.forecasts.forecast import Forecast, forecast
 
-NICE = 10  # the data path goes first
+NICE = 10  # the data path has priority
 
 
 class Series(msgspec.Struct, frozen=True):
-    """Values at equal distances, the newest last."""
+    """Equally spaced values, oldest first."""
 
     values: list[float | None]
-    ahead: int  # steps
-    day: int  # steps
+    ahead: int  # forecast horizon, in steps
+    day: int  # number of steps in a day
 
 
-def answer(question: bytes) -> bytes:
-    """The forecast as JSON, or null."""
-    series = msgspec.json.decode(question, type=Series)
-    found: Forecast | None = forecast(series.values, series.ahead, day=series.day)
-    return msgspec.json.encode(found)
+def answer(request: bytes) -> bytes:
+    """Return the forecast for a JSON-encoded `Series` as JSON, or `null` if there is too little data."""
+    series = msgspec.json.decode(request, type=Series)
+    result: Forecast | None = forecast(series.values, series.ahead, day=series.day)
+    return msgspec.json.encode(result)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""`/v1/analyze?tag=tank/level&ahead=2h`: what a value will probably be. Nothing acts on it by itself."""
+"""`/v1/analyze?tag=tank/level&ahead=2h`: forecast a tag's value. Nothing acts on a forecast automatically."""
 
 from __future__ import annotations
 
@@ -26,37 +26,39 @@ if TYPE_CHECKING:  # the command line imports this module
     from gateway.api.ports import Ports
 
 PATH: Final = "/v1/analyze"
-SERIES_PATH: Final = "/analyze/series"  # at the management socket, for the storage platform alone
+SERIES_PATH: Final = "/analyze/series"  # on the management socket, only for the storage platform
 _KEYS: Final = frozenset({"tag", "ahead"})
 
 
 class Advice(msgspec.Struct, frozen=True, kw_only=True):
-    """What a tag will probably show at a time."""
+    """The forecast value of a tag at a given time."""
 
     tag: str
     time: str
     value: float
-    low: float  # the truth lies between them …
+    low: float  # lower bound of the prediction interval
     high: float
-    confidence: float  # … with this probability, 0 to 1
+    confidence: float  # probability, 0 to 1, that the actual value is between `low` and `high`
     unit: str = ""
-    by: str  # who says so
-    clamped: bool = False  # it said more than the tag can show
+    by: str  # the analyst that made the forecast
+    clamped: bool = False  # the forecast was outside the tag's range and has been limited to it
 
 
 class SeriesQuestion(msgspec.Struct, frozen=True, kw_only=True):
-    """What will the next value of a figure be that is no tag, and which of `choices` is the best then?"""
+    """A request to forecast the next value of a series that is not a tag, and to pick the best
+    of `choices`.
+    """
 
     name: str
     unit: str
     every_s: float
-    values: list[float]  # the newest last
+    values: list[float]  # oldest first
     choices: list[str]
     within_s: float
 
 
 class SeriesAdvice(msgspec.Struct, frozen=True, kw_only=True):
-    """As an analyst said it: whoever asked cuts it to what he allows."""
+    """An analyst's forecast for a series. It is not clamped: the caller applies its own limits."""
 
     value: float
     confidence: float
@@ -65,12 +67,15 @@ class SeriesAdvice(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Analyst(Protocol):
-    """Who works it out."""
+    """The service that computes forecasts."""
 
     def advise(
         self, tag: str, ahead_ns: int, *, done: Callable[[Advice], None], refused: Callable[[int, str], None]
     ) -> None:
-        """Exactly one of them is called, with an HTTP status where it is refused."""
+        """Forecast a tag.
+
+        Calls either `done` with the result, or `refused` with an HTTP status and a reason.
+        """
         ...
 
     async def advise_on(self, series: SeriesQuestion) -> SeriesAdvice:
@@ -94,7 +99,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     async def forecast_series(request: Request) -> Answer:
         analyst = ports.service(Analyst, running_only=False)
         if analyst is None:
-            raise Refused(404, "no analyst runs yet")
+            raise Refused(404, "the forecast service is not running yet")
         try:
             return answer(await analyst.advise_on(msgspec.json.decode(request.body, type=SeriesQuestion)))
         except (msgspec.MsgspecError, GatewayError) as error:
@@ -111,7 +116,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             path="/analyze",
             role=Role.VIEWER,
             handle=forecast,
-            summary="What a value will probably be.",
+            summary="Forecast the value of a tag.",
             served=Listener.V1,
             gives=Advice,
             allows_head=False,
@@ -122,7 +127,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             path=SERIES_PATH,
             role=Role.VIEWER,
             handle=forecast_series,
-            summary="What the next value of a series will probably be.",
+            summary="Forecast the next value of a series.",
             served=Listener.APPLICATION,
             body=SeriesQuestion,
             gives=SeriesAdvice,

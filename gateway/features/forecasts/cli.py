@@ -1,4 +1,4 @@
-"""`gateway forecast`: what a tag will probably be."""
+"""`gateway forecast`: forecast the value of a tag."""
 
 from __future__ import annotations
 
@@ -10,17 +10,21 @@ import click
 from gateway.terminal.text import echo
 from gateway.terminal.url_option import url_option
 
-ANSWER_S: Final = 660.0  # longer than the longest `within`, and the work of this machine behind it
+ANSWER_S: Final = 660.0  # longer than the maximum `within` plus the local analysis that follows a timeout
 
 
-@click.command("forecast", short_help="Show what a tag will probably be.")
+@click.command("forecast", short_help="Forecast the value of a tag.")
 @click.argument("tag", metavar="DEVICE/TAG")
 @click.option(
-    "--ahead", default="1h", show_default=True, metavar="TIME", help="When: 10m, 2h or 3d from now."
+    "--ahead",
+    default="1h",
+    show_default=True,
+    metavar="TIME",
+    help="How far ahead to forecast, such as 10m, 2h or 3d.",
 )
 @url_option
 def forecast(tag: str, ahead: str, url: str) -> None:
-    """Show what a tag will probably be after some time, by its recorded history. Nothing is written."""
+    """Forecast the value of a tag from its history. Nothing is written."""
     from gateway.features.forecasts.api import PATH, Advice
     from gateway.terminal.gateway_client import GatewayClient
 

@@ -1,4 +1,4 @@
-"""What users write of `analyze`: who works out what values will be."""
+"""The `analyze` configuration section, which selects who computes forecasts."""
 
 from __future__ import annotations
 
@@ -16,34 +16,34 @@ from gateway.core.errors import Problem
 
 
 class AnalyzeSection(Model):
-    """Questions to an analyst far away. Without it this machine answers them."""
+    """Sends forecast requests to a remote analyst. Without this section, forecasts are computed locally."""
 
     uplink: Name | None = Field(None, description="Name of the uplink.")
     topic: Text | None = Field(
         None,
         min_length=1,
-        description="Topic of the questions, with {gateway} and {site}. Answers come on this topic followed "
-        "by /answer.",
+        description="Topic for forecast requests; may contain {gateway} and {site}. Responses arrive on this "
+        "topic followed by /answer.",
     )
     within_ns: Annotated[int, Duration("1s", "10m")] = Field(
         "30s",
         validate_default=True,
         alias="within",
-        description="How long an answer may take. After it this machine answers.",
+        description="Timeout for the response. After it, the forecast is computed locally.",
     )
 
     def answers_on(self, uplink: str) -> str:
-        """The topic on which answers come over an uplink; empty where none do."""
+        """Return the response topic on `uplink`, or "" if that uplink is not used for forecasts."""
         return f"{self.topic}/answer" if uplink == self.uplink else ""
 
     def problems(self) -> Iterable[Problem]:
         for key, other in (("uplink", "topic"), ("topic", "uplink")):
             if getattr(self, key) is None and getattr(self, other) is not None:
-                yield Problem((other,), f"{other} without {key}", f"{key}: beside it")
+                yield Problem((other,), f"{other} without {key}", f"{key}: as well")
 
 
 def read_analyze(reading: Reading) -> AnalyzeSection | None:
-    """Return the section with its topic as it is sent, and reserve that topic."""
+    """Return the section with its topic's placeholders filled in, and reserve that topic."""
     section = reading.model(AnalyzeSection)
     if section is None or not section.topic:
         return section
@@ -51,7 +51,7 @@ def read_analyze(reading: Reading) -> AnalyzeSection | None:
     topic = reading.own_topic(name, section.topic, node, purpose="questions", owner="analyze")
     if not topic:
         return None
-    place = locate(node, ("topic",), node.place)
-    topics.claim(topics.uplinks[name], f"{topic}/answer", Use(place, "answers", "analyze"))
-    topics.count_subscription(topics.uplinks[name], f"{section.topic}/answer", place)
+    position = locate(node, ("topic",), node.place)
+    topics.claim(topics.uplinks[name], f"{topic}/answer", Use(position, "answers", "analyze"))
+    topics.count_subscription(topics.uplinks[name], f"{section.topic}/answer", position)
     return section.model_copy(update={"topic": topic})

@@ -1,7 +1,8 @@
-"""What a series will probably be: three usual methods, of which the one wins that foresaw the past best.
+"""Time series forecasting: tries three common methods and uses the one that predicts past values best.
 
-Smoothing with a damped trend (Holt), an autoregressive model of the values or of their changes
-(ARIMA(p,d,0)), and yesterday with today's offset. Pure, for at most some thousand values.
+The methods are smoothing with a damped trend (Holt), an autoregressive model of the values or their
+differences (ARIMA(p,d,0)), and yesterday's value plus today's offset. The functions are pure and meant for a
+few thousand values at most.
 """
 
 from __future__ import annotations
@@ -15,82 +16,86 @@ from typing import Final, TypeAlias
 import msgspec
 
 VALUES_MIN: Final = 24
-ORIGINS: Final = 24  # moments of the past from which each method is tried
-INSIDE: Final = 0.9  # how often the truth is to be between `low` and `high`
+ORIGINS: Final = 24  # number of past points in time from which each method is backtested
+INSIDE: Final = 0.9  # target probability that the actual value is between `low` and `high`
 ORDER_MAX: Final = 6
 DAMPING: Final = 0.95
 _SMOOTHING: Final = (0.1, 0.3, 0.6, 1.0)
 _TREND: Final = (0.0, 0.1, 0.3)
 Method: TypeAlias = Callable[[Sequence[float], int], float | None]
-"""(values, how many steps ahead) → value; None where there is too little."""
+"""A forecasting method: (values, steps ahead) → forecast value, or None if there is too little data."""
 
 
 class Forecast(msgspec.Struct, frozen=True, kw_only=True):
-    """A value to come."""
+    """A forecast value with its prediction interval."""
 
     value: float
     low: float
     high: float
-    confidence: float  # in how many past cases the truth was between such a `low` and `high`
+    confidence: float  # fraction of backtests in which the actual value was inside an interval of this width
     method: str
 
 
 def forecast(values: Sequence[float | None], ahead: int, *, day: int = 0) -> Forecast | None:
-    """`ahead` steps behind the last value, `day` steps are a day. None where there is too little."""
-    known = filled(values)
-    if len(known) < max(VALUES_MIN, 3 * ahead):
+    """Forecast the value `ahead` steps after the last one. Return None if there is too little data.
+
+    `day` is the number of steps in a day.
+    """
+    series = filled(values)
+    if len(series) < max(VALUES_MIN, 3 * ahead):
         return None
     methods: dict[str, Method] = {"smoothing": smoothed, "arima": partial(autoregressive, differences=0)}
     methods["arima of changes"] = partial(autoregressive, differences=1)
-    if day and len(known) > day + ahead:
+    if day and len(series) > day + ahead:
         methods["yesterday"] = partial(yesterday, day=day)
-    errors = {name: _errors(method, known, ahead) for name, method in methods.items()}
-    able = {name: found for name, found in errors.items() if found}
-    if not able:
+    errors = {name: _errors(method, series, ahead) for name, method in methods.items()}
+    usable = {name: residuals for name, residuals in errors.items() if residuals}
+    if not usable:
         return None
-    best = min(able, key=lambda name: sum(map(abs, able[name])) / len(able[name]))
-    value = methods[best](known, ahead)
+    best = min(usable, key=lambda name: sum(map(abs, usable[name])) / len(usable[name]))
+    value = methods[best](series, ahead)
     if value is None or not math.isfinite(value):
         return None
-    older, newer = able[best][::2], able[best][1::2]  # what is learned from some is judged by others
+    # estimate the interval from half of the errors and validate it on the other half
+    older, newer = usable[best][::2], usable[best][1::2]
     width = _share_of(older, INSIDE)
     inside = sum([abs(error) <= width for error in newer]) / len(newer)
     return Forecast(value=value, low=value - width, high=value + width, confidence=inside, method=best)
 
 
 def filled(values: Sequence[float | None]) -> list[float]:
-    """Without the gaps at the beginning; in others the value before holds."""
-    known: list[float] = []
+    """Return `values` without leading gaps, and with each other gap filled with the previous value."""
+    result: list[float] = []
     for value in values:
         if value is not None and math.isfinite(value):
-            known.append(value)
-        elif known:
-            known.append(known[-1])
-    return known
+            result.append(value)
+        elif result:
+            result.append(result[-1])
+    return result
 
 
 def _errors(method: Method, values: Sequence[float], ahead: int) -> list[float]:
-    """How far it was off from moments in the last two thirds."""
+    """Backtest `method` from points in the last two thirds of `values` and return its errors."""
     first, last = max(VALUES_MIN // 2, len(values) // 3), len(values) - ahead
     step = max(1, (last - first) // ORIGINS)
-    found = []
+    errors = []
     for origin in range(first, last + 1, step):
         guess = method(values[:origin], ahead)
         if guess is None or not math.isfinite(guess):
             return []
-        found.append(values[origin + ahead - 1] - guess)
-    return found if len(found) > 1 else []
+        errors.append(values[origin + ahead - 1] - guess)
+    return errors if len(errors) > 1 else []
 
 
 def _share_of(errors: Sequence[float], share: float) -> float:
-    """What so many of them do not exceed."""
+    """Return the `share` quantile of the absolute errors."""
     ordered = sorted(map(abs, errors))
     return ordered[min(len(ordered) - 1, math.ceil(share * len(ordered)))]
 
 
 def smoothed(values: Sequence[float], ahead: int) -> float | None:
-    """Holt's method, with the settings that were best from one value to the next."""
-    best, found = math.inf, values[-1]
+    """Forecast with Holt's method, using the parameters with the smallest one-step error."""
+    best, prediction = math.inf, values[-1]
     reach = sum(DAMPING**step for step in range(1, ahead + 1))
     for alpha in _SMOOTHING:
         for beta in _TREND:
@@ -102,42 +107,46 @@ def smoothed(values: Sequence[float], ahead: int) -> float | None:
                 level = guess + alpha * error
                 trend = DAMPING * trend + alpha * beta * error
             if total < best:
-                best, found = total, level + reach * trend
-    return found
+                best, prediction = total, level + reach * trend
+    return prediction
 
 
 def autoregressive(values: Sequence[float], ahead: int, *, differences: int) -> float | None:
-    """Yule and Walker's equations by Levinson's recursion; the order by Akaike's criterion."""
+    """Forecast with an autoregressive model.
+
+    The Yule-Walker equations are solved by Levinson recursion, and the Akaike criterion selects the order.
+    """
     series = [after - before for before, after in pairwise(values)] if differences else list(values)
     count = len(series)
     mean = sum(series) / count
-    apart = [value - mean for value in series]
-    related = [
-        sum([a * b for a, b in zip(apart, apart[lag:], strict=False)]) / count
+    centred = [value - mean for value in series]
+    autocovariances = [
+        sum([a * b for a, b in zip(centred, centred[lag:], strict=False)]) / count
         for lag in range(min(ORDER_MAX, count // 4) + 1)
     ]
-    weights = _weights(related, count)
+    weights = _weights(autocovariances, count)
     for _ in range(ahead):
-        apart.append(sum([weight * apart[-1 - lag] for lag, weight in enumerate(weights)]))
-    to_come = [mean + value for value in apart[count:]]
-    return values[-1] + sum(to_come) if differences else to_come[-1]
+        centred.append(sum([weight * centred[-1 - lag] for lag, weight in enumerate(weights)]))
+    predictions = [mean + value for value in centred[count:]]
+    return values[-1] + sum(predictions) if differences else predictions[-1]
 
 
-def _weights(related: Sequence[float], count: int) -> list[float]:
-    error, weights = related[0], list[float]()
+def _weights(autocovariances: Sequence[float], count: int) -> list[float]:
+    error, weights = autocovariances[0], list[float]()
     if error <= 0:
         return []
     best, chosen = count * math.log(error), weights
-    for order in range(1, len(related)):
+    for order in range(1, len(autocovariances)):
         reflection = (
-            related[order] - sum([weight * related[order - 1 - lag] for lag, weight in enumerate(weights)])
+            autocovariances[order]
+            - sum([weight * autocovariances[order - 1 - lag] for lag, weight in enumerate(weights)])
         ) / error
         weights = [
-            *[one - reflection * other for one, other in zip(weights, reversed(weights), strict=True)],
+            *[weight - reflection * other for weight, other in zip(weights, reversed(weights), strict=True)],
             reflection,
         ]
         error *= 1 - reflection * reflection
-        if error <= related[0] * 1e-12:
+        if error <= autocovariances[0] * 1e-12:
             return weights
         criterion = count * math.log(error) + 2 * order
         if criterion < best:
@@ -146,7 +155,7 @@ def _weights(related: Sequence[float], count: int) -> list[float]:
 
 
 def yesterday(values: Sequence[float], ahead: int, *, day: int) -> float | None:
-    """What it was then, and by how much today is off now."""
+    """Forecast the value as that at the same time yesterday plus the current offset from yesterday."""
     if len(values) <= day or ahead > day:
         return None
     return values[len(values) - 1 + ahead - day] + values[-1] - values[-1 - day]

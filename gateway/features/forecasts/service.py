@@ -1,6 +1,6 @@
-"""Questions with a deadline: what a tag will show. A cloud may answer, else a process of this machine.
+"""The forecast service. It sends requests to a remote analyst, and falls back to a local process on timeout.
 
-Answers are advice. They stay within what the tag can show, and the data path never waits for them.
+Forecasts are advisory. They are clamped to the tag's range, and the data path never waits for them.
 """
 
 from __future__ import annotations
@@ -42,29 +42,29 @@ from gateway.pipeline.views.history import HistorySource, make_question
 _log = logging.getLogger("gateway.analyze")
 
 AHEAD_S_MAX: Final = 7 * DAY_S
-STEPS: Final = 12  # between now and the time that is asked for
-VALUES_MAX: Final = 1000  # that an answer is made of
+STEPS: Final = 12  # number of steps between now and the forecast time
+VALUES_MAX: Final = 1000  # maximum number of history values that a forecast is based on
 AT_ONCE_MAX: Final = 2
-LOCAL_S: Final = 20.0  # for the analyst of this machine
+LOCAL_S: Final = 20.0  # timeout for the local analyst
 Publish = Callable[[str, bytes, bytes], Awaitable[str | None]]
 
 
 class Question(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is sent to an analyst."""
+    """The forecast request that is sent to an analyst."""
 
     id: str
     tag: str
     unit: str
-    ahead_s: float  # behind the last value
-    every_s: float  # between two values
-    to: str  # the time of the last one
-    values: list[float | None]  # means; null where nothing good was recorded
-    within_s: float  # an answer that takes longer is of no use
-    choices: list[str] = []  # of which it may name one
+    ahead_s: float  # forecast horizon, counted from the last value
+    every_s: float  # interval between two values
+    to: str  # time of the last value
+    values: list[float | None]  # mean of each interval; null if no good value was recorded
+    within_s: float  # a later response is ignored
+    choices: list[str] = []  # options from which the analyst may pick one
 
 
 class Answer(msgspec.Struct, frozen=True, kw_only=True):
-    """What an analyst says."""
+    """An analyst's response to a forecast request."""
 
     id: str = ""
     value: float
@@ -76,7 +76,7 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Analysis(Service[AnalyzeSection]):
-    """Implements `Analyst`."""
+    """The `analyze` service. Implements `Analyst`."""
 
     def __init__(
         self,
@@ -87,38 +87,39 @@ class Analysis(Service[AnalyzeSection]):
         connection: Callable[[str], int],
         launch: Launch,
     ) -> None:
-        """`connection(uplink)`: 0 while there is none."""
+        """Create the service. `connection(uplink)` returns 0 while the uplink is disconnected."""
         self._history: Final = history
         self._read: Final = read
         self._publish: Final = publish
         self._connection: Final = connection
         self._launch: Final = launch
         self._section = AnalyzeSection.model_validate({})
-        self._asked: Final[dict[str, asyncio.Future[Answer]]] = {}  # by id, of the one far away
+        # pending requests to the remote analyst, by id
+        self._asked: Final[dict[str, asyncio.Future[Answer]]] = {}
         self._at_work = 0
         self._local: Final = LocalAnalyst()
 
     async def start(self, section: AnalyzeSection) -> None:
-        """Nothing is to be done before somebody asks."""
+        """Store the settings. No work is done until the first request."""
         self._section = section
 
     async def reload(self, section: AnalyzeSection) -> bool:
-        """For questions from now on."""
+        """Use the new settings for future requests."""
         self._section = section
         return True
 
     async def stop(self) -> None:
-        """Whoever waits hears that there will be no answer."""
-        for asked in self._asked.values():
-            asked.cancel()
+        """Cancel pending requests and stop the local analyst."""
+        for pending in self._asked.values():
+            pending.cancel()
         self._local.stop()
 
     def advise(
         self, tag: str, ahead_ns: int, *, done: Callable[[Advice], None], refused: Callable[[int, str], None]
     ) -> None:
-        """As `Analyst.advise`."""
+        """Forecast a tag in the background. See `Analyst.advise`."""
         if self._at_work >= AT_ONCE_MAX:
-            refused(503, f"{AT_ONCE_MAX} questions are at work: ask again later")
+            refused(503, f"{AT_ONCE_MAX} forecasts are already in progress: try again later")
             return
 
         self._at_work += 1
@@ -129,7 +130,7 @@ class Analysis(Service[AnalyzeSection]):
             except GatewayError as error:
                 refused(404, str(error))
             except asyncio.CancelledError:
-                refused(503, "the gateway stops: ask again later")
+                refused(503, "the gateway is stopping: try again later")
                 raise
             except Exception as error:
                 refused(500, f"{type(error).__name__}: {error}")
@@ -142,7 +143,7 @@ class Analysis(Service[AnalyzeSection]):
         self._launch("analyze", work())
 
     async def forecast(self, tag: str, ahead_s: float) -> Advice:
-        """What a tag will show. Raises `GatewayError` where nobody can say."""
+        """Return the forecast for a tag. Raises `GatewayError` if none can be made."""
         if not 1 <= ahead_s <= AHEAD_S_MAX:
             raise GatewayError(f"ahead: found {ahead_s:g} s, expected 1s to 7d")
         device, _, name = tag.partition("/")
@@ -152,14 +153,17 @@ class Analysis(Service[AnalyzeSection]):
         point = reading.point
         if point.type not in {ValueType.INT, ValueType.FLOAT}:
             raise GatewayError(f"{tag} is {point.type.value}, expected a number")
-        answer, by = await self._answer(await self._question(point, ahead_s))
-        return _advice(point, self._history.wall_ns() + int(ahead_s * NS_PER_S), answer, by)
+        response, by = await self._answer(await self._question(point, ahead_s))
+        return _advice(point, self._history.wall_ns() + int(ahead_s * NS_PER_S), response, by)
 
     async def advise_on(self, series: SeriesQuestion) -> SeriesAdvice:
-        """For the policies between sites. Raises `GatewayError` where nobody can say."""
+        """Forecast a series for the policies between sites.
+
+        Raises `GatewayError` if no forecast can be made.
+        """
         if not 0 < len(series.values) <= VALUES_MAX:
             raise GatewayError(f"found {len(series.values)} values, expected 1 to {VALUES_MAX}")
-        question = Question(
+        request = Question(
             id=secrets.token_hex(8),
             tag=series.name,
             unit=series.unit,
@@ -170,35 +174,43 @@ class Analysis(Service[AnalyzeSection]):
             within_s=min(self._section.within_ns / NS_PER_S, max(1.0, series.within_s - LOCAL_S)),
             choices=series.choices,
         )
-        answer, by = await self._answer(question)
-        return SeriesAdvice(value=answer.value, confidence=answer.confidence, choice=answer.choice, by=by)
+        response, by = await self._answer(request)
+        return SeriesAdvice(
+            value=response.value, confidence=response.confidence, choice=response.choice, by=by
+        )
 
-    async def _answer(self, question: Question) -> tuple[Answer, str]:
-        """And who gave it."""
-        answer = await self._far_away(question)
-        if answer is None:
-            return await self._local.ask(question), "this gateway"
-        return answer, self._section.uplink or ""
+    async def _answer(self, request: Question) -> tuple[Answer, str]:
+        """Return the remote analyst's response, or else the local analyst's, and the name of its source."""
+        response = await self._far_away(request)
+        if response is None:
+            return await self._local.ask(request), "this gateway"
+        return response, self._section.uplink or ""
 
     async def _question(self, point: Point, ahead_s: float) -> Question:
         every_s = max(1, round(ahead_s / STEPS))
-        words = {"from": f"-{every_s * VALUES_MAX}s", "every": f"{every_s}s", "limit": str(VALUES_MAX + 1)}
-        asked = make_question([point.name], words, self._history.wall_ns())
-        found: asyncio.Future[Page] = asyncio.get_running_loop().create_future()
+        parameters = {
+            "from": f"-{every_s * VALUES_MAX}s",
+            "every": f"{every_s}s",
+            "limit": str(VALUES_MAX + 1),
+        }
+        query = make_question([point.name], parameters, self._history.wall_ns())
+        result: asyncio.Future[Page] = asyncio.get_running_loop().create_future()
 
-        def failed(_code: int, why: str) -> None:
-            if not found.done():
-                found.set_exception(GatewayError(why))
+        def failed(_code: int, reason: str) -> None:
+            if not result.done():
+                result.set_exception(GatewayError(reason))
 
         def done(page: Page) -> None:
-            if not found.done():
-                found.set_result(page)
+            if not result.done():
+                result.set_result(page)
 
-        if self._history.ask(asked, done=done, failed=failed) is None:
-            raise GatewayError("the history is busy: ask again later")
-        rows = [row for row in (await found).rows if isinstance(row, Bucket)]
+        if self._history.ask(query, done=done, failed=failed) is None:
+            raise GatewayError("the history is busy: try again later")
+        rows = [row for row in (await result).rows if isinstance(row, Bucket)]
         if not any(row.mean is not None for row in rows):
-            raise GatewayError(f"nothing is recorded of {point.name}: `journal: history` says what is")
+            raise GatewayError(
+                f"no history is recorded for {point.name}: see `journal: history` in the configuration"
+            )
         return Question(
             id=secrets.token_hex(8),
             tag=point.name,
@@ -210,80 +222,84 @@ class Analysis(Service[AnalyzeSection]):
             within_s=self._section.within_ns / NS_PER_S,
         )
 
-    async def _far_away(self, question: Question) -> Answer | None:
-        """None where nobody answers in time."""
+    async def _far_away(self, request: Question) -> Answer | None:
+        """Send a request to the remote analyst. Return None if it is unavailable, fails or times out."""
         uplink, topic = self._section.uplink, self._section.topic
         if uplink is None or topic is None or not self._connection(uplink):
             return None
-        asked: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
-        self._asked[question.id] = asked
+        pending: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+        self._asked[request.id] = pending
         try:
-            async with asyncio.timeout(question.within_s):
-                if refused := await self._publish(uplink, topic.encode(), msgspec.json.encode(question)):
-                    raise GatewayError(refused)
-                return _checked(await asked, uplink)
+            async with asyncio.timeout(request.within_s):
+                if rejection := await self._publish(uplink, topic.encode(), msgspec.json.encode(request)):
+                    raise GatewayError(rejection)
+                return _checked(await pending, uplink)
         except (TimeoutError, GatewayError) as error:
-            reason = str(error) or f"no answer within {question.within_s:g} s"
-            _log.warning("this gateway answers by itself", extra={"uplink": uplink, "reason": reason})
+            reason = str(error) or f"no response within {request.within_s:g} s"
+            _log.warning(
+                "remote analyst failed, computing the forecast locally",
+                extra={"uplink": uplink, "reason": reason},
+            )
             return None
         finally:
-            del self._asked[question.id]
+            del self._asked[request.id]
 
     def hear(self, message: CommandMessage) -> None:
-        """An answer from far away. Late ones, and others, change nothing."""
+        """Handle a response from the remote analyst. Late and unknown responses are ignored."""
         message.acknowledge()
         try:
-            answer = msgspec.json.decode(message.payload, type=Answer)
+            response = msgspec.json.decode(message.payload, type=Answer)
         except DECODE_ERRORS as error:
-            _log.warning("an answer is of no use", extra={"topic": message.topic, "reason": str(error)})
+            _log.warning(
+                "invalid forecast response ignored", extra={"topic": message.topic, "reason": str(error)}
+            )
             return
-        asked = self._asked.get(answer.id)
-        if asked is not None and not asked.done():
-            asked.set_result(answer)
+        pending = self._asked.get(response.id)
+        if pending is not None and not pending.done():
+            pending.set_result(response)
 
 
 class LocalAnalyst:
-    """The analyst of this machine, see `analyst`: a process for each question."""
+    """Computes forecasts locally, with one `analyst` child process for each request."""
 
     def __init__(self) -> None:
         self._worker: Final = Worker("analyze")
         self._process: subprocess.Popen[bytes] | None = None
 
-    async def ask(self, question: Question) -> Answer:
-        """Raises `GatewayError` where it cannot say."""
-        from gateway.features.forecasts.analyst import Series  # nobody may ever ask
+    async def ask(self, request: Question) -> Answer:
+        """Compute a forecast in a child process. Raises `GatewayError` if none can be made."""
+        # imported lazily, as forecasts may never be requested
+        from gateway.features.forecasts.analyst import Series
         from gateway.features.forecasts.forecast import VALUES_MIN
 
-        values, missing = list(question.values), 0
-        while values[-1] is None:  # nobody knows what it shows now: it is foreseen from when it was known
+        values, missing = list(request.values), 0
+        while values[-1] is None:  # the current value is unknown, so forecast from the last known one
             values.pop()
             missing += 1
-        ahead = max(1, round(question.ahead_s / question.every_s)) + missing
-        series = Series(values, ahead, round(DAY_S / question.every_s))
-        said = await self._worker.run(partial(self._run, msgspec.json.encode(series)))
-        found = msgspec.json.decode(said, type=Answer | None)
-        if found is None:
-            known = sum([value is not None for value in question.values])
+        ahead = max(1, round(request.ahead_s / request.every_s)) + missing
+        series = Series(values, ahead, round(DAY_S / request.every_s))
+        output = await self._worker.run(partial(self._run, msgspec.json.encode(series)))
+        response = msgspec.json.decode(output, type=Answer | None)
+        if response is None:
+            recorded = sum([value is not None for value in request.values])
             seen, needed = (
-                duration_text(int(question.every_s * count) * NS_PER_S)
-                for count in (known, max(VALUES_MIN, 3 * ahead))
+                duration_text(int(request.every_s * count) * NS_PER_S)
+                for count in (recorded, max(VALUES_MIN, 3 * ahead))
             )
-            since = duration_text(int(question.every_s * missing) * NS_PER_S)
-            reason = f", as it has no good value since {since}" if missing else ""
-            raise GatewayError(
-                f"too little is recorded of {question.tag}: {seen}, and {needed} are needed{reason}"
-            )
-        return _checked(found, "this gateway")
+            since = duration_text(int(request.every_s * missing) * NS_PER_S)
+            reason = f", as it has had no good value for {since}" if missing else ""
+            raise GatewayError(f"not enough history for {request.tag}: found {seen}, need {needed}{reason}")
+        return _checked(response, "this gateway")
 
     def _run(self, series: bytes) -> bytes:
-        """Blocks."""
+        """Run the analyst process and return its output. Blocks."""
         command = python_command("-m", "gateway.features.forecasts.analyst")
         with subprocess.Popen(  # noqa: S603 - ourselves
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE
         ) as process:
             self._process = process
             try:
-                said, _ = process.communicate(series, timeout=LOCAL_S)
+                output, _ = process.communicate(series, timeout=LOCAL_S)
             except subprocess.TimeoutExpired:
                 raise GatewayError(f"the analysis took longer than {LOCAL_S:g} s") from None
             finally:
@@ -291,24 +307,27 @@ class LocalAnalyst:
                 self._process = None
         if process.returncode:
             raise GatewayError(f"the analysis failed with exit code {process.returncode}: see the log")
-        return said
+        return output
 
     def stop(self) -> None:
-        """Whoever asked hears that it failed."""
+        """Kill the running analyst process, if any, which fails its request."""
         if self._process is not None:
             self._process.kill()
 
 
-def _checked(answer: Answer, by: str) -> Answer:
-    numbers = [answer.value, answer.low, answer.high]
-    if not all(map(math.isfinite, numbers)) or not answer.low <= answer.value <= answer.high:
-        raise GatewayError(f"{by} said {answer.value:g}, between {answer.low:g} and {answer.high:g}")
-    return answer
+def _checked(response: Answer, by: str) -> Answer:
+    numbers = [response.value, response.low, response.high]
+    if not all(map(math.isfinite, numbers)) or not response.low <= response.value <= response.high:
+        raise GatewayError(
+            f"{by} returned an invalid forecast: {response.value:g}, with an interval of {response.low:g} "
+            f"to {response.high:g}"
+        )
+    return response
 
 
-def _advice(point: Point, time_ns: int, answer: Answer, by: str) -> Advice:
-    """Within what the tag can show."""
-    numbers = [answer.value, answer.low, answer.high]
+def _advice(point: Point, time_ns: int, response: Answer, by: str) -> Advice:
+    """Convert an analyst's response to `Advice`, clamped to the tag's range."""
+    numbers = [response.value, response.low, response.high]
     low = -math.inf if point.low is None else point.low
     high = math.inf if point.high is None else point.high
     value, lowest, highest = [min(max(number, low), high) for number in numbers]
@@ -318,10 +337,10 @@ def _advice(point: Point, time_ns: int, answer: Answer, by: str) -> Advice:
         value=value,
         low=lowest,
         high=highest,
-        confidence=min(max(answer.confidence, 0.0), 1.0),
+        confidence=min(max(response.confidence, 0.0), 1.0),
         unit=point.unit,
-        by=f"{by}, {answer.method}" if answer.method else by,
-        clamped=value != answer.value,
+        by=f"{by}, {response.method}" if response.method else by,
+        clamped=value != response.value,
     )
 
 
@@ -343,7 +362,7 @@ def settings(compiled: Compiled) -> AnalyzeSection:
 
 
 def topics(site: Site) -> Iterator[UplinkTopics]:
-    """Yield the topic on which a remote analyst answers."""
+    """Yield the topic on which a remote analyst responds."""
     section = site.section(AnalyzeSection)
     if section is not None and section.uplink is not None:
         filters = {section.answers_on(section.uplink): 1}

@@ -1,8 +1,8 @@
-"""`/v1/shadow`: what is wanted of devices and what they show.
+"""`/v1/shadow`: the desired and reported values of devices.
 
-`GET` shows every shared tag. Over the socket of the state, `PUT …?do=confirm&name=press/sp` writes a wanted
-value that was too old to be written by itself, and `value=80` chooses where several are wanted. After
-`do=discard` nothing is wanted any more.
+`GET` lists every shared tag. On the control socket, `PUT …?do=confirm&name=press/sp` writes a desired value
+that was too old to be written automatically, and `value=80` picks one of several conflicting values.
+`do=discard` removes the desired value.
 """
 
 from __future__ import annotations
@@ -36,29 +36,29 @@ ACTIONS: Final = ("confirm", "discard")
 
 
 class ShadowView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One tag. What is not there is left out."""
+    """The shadow of one tag. Empty fields are omitted."""
 
     name: str  # device/tag
     desired: Any = None
     reported: Any = None
-    quality: str = ""  # why it has no value, or a doubtful one
-    delta: str = ""  # why what is wanted is not what the device shows
-    choices: tuple[Any, ...] = ()  # several are wanted: somebody must choose
-    by: str = ""  # who wanted it
-    wanted: str = ""  # when
+    quality: str = ""  # why the value is missing or uncertain
+    delta: str = ""  # why the reported value differs from the desired one
+    choices: tuple[Any, ...] = ()  # conflicting desired values, from which an operator must choose
+    by: str = ""  # who set the desired value
+    wanted: str = ""  # when the desired value was set
     uplink: str
     topic: str
 
 
 class Shadows(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to `GET`, and to `PUT` with those that were changed."""
+    """The response to `GET`, with all shadows, and to `PUT`, with those that changed."""
 
     tags: tuple[ShadowView, ...]
-    refused: tuple[str, ...] = ()  # why something was not done
+    refused: tuple[str, ...] = ()  # the reasons why parts of the request were rejected
 
 
 class ShadowRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """What somebody wants done."""
+    """An operator's request to confirm or discard desired values."""
 
     action: str  # one of `ACTIONS`
     names: tuple[str, ...]
@@ -68,21 +68,21 @@ class ShadowRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 @runtime_checkable
 class ShadowSource(Protocol):
-    """Who knows the shadows."""
+    """The interface through which the API reads and changes shadows."""
 
     def listed(self) -> Shadows:
-        """As they are now."""
+        """Return the current state of all shadows."""
         ...
 
     def execute(
         self, request: ShadowRequest, *, done: Callable[[Shadows], None], refused: Callable[[int, str], None]
     ) -> None:
-        """Calls back exactly one, once it is done."""
+        """Execute `request`, then call either `done` or `refused`."""
         ...
 
 
 class _ShadowService(Protocol):
-    """The service `sync`."""
+    """The `sync` service, as the routes use it."""
 
     def shadow_source(self) -> ShadowSource: ...
 
@@ -99,8 +99,8 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     def change(request: Request) -> asyncio.Future[Answer]:
         execute = source(request).execute
         with bad_request():
-            wanted = request_of(request.query, who=request.caller.name)
-        return called_back(partial(execute, wanted))
+            shadow_request = request_of(request.query, who=request.caller.name)
+        return called_back(partial(execute, shadow_request))
 
     def explain(request: Request) -> Refused:
         return not_served(request) if ports.service(_ShadowService) is None else explain_list(request, PATH)
@@ -130,30 +130,30 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
 
 
 def request_of(query: str, *, who: str) -> ShadowRequest:
-    """What is asked for. Raises `ValueError`, for people."""
+    """Parse a query string into a `ShadowRequest`. Raises `ValueError` with a message for the user."""
     fields = parameters(query, _KEYS, repeated={"name"})
     action, names = fields.get("do", [""])[0], tuple(filter(None, fields.get("name", ())))
     if action not in ACTIONS:
         raise ValueError(f"do: found {action!r}, expected {' or '.join(ACTIONS)}")
     if not names:
-        raise ValueError("name: found none, expected that of a tag, such as press/sp")
+        raise ValueError("name: found none, expected a tag name, such as press/sp")
     value: Any = msgspec.UNSET
     if "value" in fields:
         if action == "discard" or len(names) > 1:
-            raise ValueError("value: goes with do=confirm and one name")
+            raise ValueError("value: allowed only with do=confirm and a single name")
         value = value_of(fields["value"][0])
     return ShadowRequest(action=action, names=names, value=value, by=who)
 
 
 def text_of(value: Any) -> str:
-    """A value as it can be typed; empty where there is none."""
+    """Format a value as a user would type it. None becomes ""."""
     if value is None or isinstance(value, str):
         return value or ""
     return msgspec.json.encode(value).decode()
 
 
 def value_of(text: str) -> Any:
-    """JSON, or the text itself: 80, true, auto."""
+    """Parse `text` as JSON, or return it unchanged if it is not JSON: 80, true, auto."""
     try:
         return msgspec.json.decode(text)
     except (msgspec.DecodeError, RecursionError):

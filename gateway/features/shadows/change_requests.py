@@ -28,7 +28,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.features.shadows.configuration import NOTHING_STAGED, STAGED_ERRORS, staged_files
 from gateway.features.shadows.configuration_api import PATH, READ_ONLY, ChangeProgress
 
-WHY: Final = "wanted by the shadow"
+WHY: Final = "requested through the shadow"
 
 
 def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
@@ -45,7 +45,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     )
     return (
         route(method="GET", handle=requests.progress, summary="The progress of a change."),
-        route(method="POST", handle=requests.apply, summary="Apply the staged files on trial."),
+        route(method="POST", handle=requests.apply, summary="Apply the staged files, pending confirmation."),
         Fallback("/v1/configuration", _explain),
     )
 
@@ -54,12 +54,14 @@ def _explain(request: Request) -> Refused:
     if request.path != PATH:
         return not_served(request)
     if request.listener is not Listener.SOCKET:
-        return Refused(403, "the configuration is changed on the socket `control` in the state directory")
+        return Refused(
+            403, "the configuration can only be changed through the `control` socket in the state directory"
+        )
     return not_allowed(f"expected GET or POST of {PATH}", "GET, POST")
 
 
 class ChangeRequests:
-    """The handlers of the routes."""
+    """The request handlers that apply the staged files and report progress."""
 
     def __init__(self, ports: Ports) -> None:
         self._ports: Final = ports
@@ -82,20 +84,20 @@ class ChangeRequests:
         with _refusals():
             return answer(await self._apply(request.caller.name, timeout_s, is_forced=is_forced))
 
-    async def _apply(self, who: str, timeout_s: int, *, is_forced: bool) -> ChangeProgress:
+    async def _apply(self, user: str, timeout_s: int, *, is_forced: bool) -> ChangeProgress:
         self._transaction.require_idle()
-        home = self._configuration.directory
-        wanted = await self._worker.run(lambda: staged_files(self._state))
-        if not wanted:
+        config_dir = self._configuration.directory
+        staged = await self._worker.run(lambda: staged_files(self._state))
+        if not staged:
             raise Refused(409, NOTHING_STAGED)
-        tried = await self._configuration.try_out(wanted)
+        tried = await self._configuration.try_out(staged)
         if tried.errors:
             raise Refused(422, "\n".join([STAGED_ERRORS, *tried.errors]))
-        if why := await self._worker.run(lambda: self._prepare(wanted)):
-            raise Refused(READ_ONLY, why)
+        if reason := await self._worker.run(lambda: self._prepare(staged)):
+            raise Refused(READ_ONLY, reason)
         await self._transaction.begin(
-            wanted,
-            by=who,
+            staged,
+            by=user,
             why=WHY,
             confirm_s=timeout_s,
             restart_for=() if tried.effect is None else tried.effect.at_next_start,
@@ -103,17 +105,17 @@ class ChangeRequests:
             is_forced=is_forced,
         )
         state = self._transaction.require_open()
-        files = tuple(str(home / name) for name in wanted)
+        files = tuple(str(config_dir / name) for name in staged)
         return ChangeProgress(
             applied_ms=state.applied_ms, is_open=True, files=files, restart_for=state.restart_for
         )
 
-    def _prepare(self, wanted: Mapping[str, bytes]) -> str:
-        """Store the current revision. Return why a file is read-only, if one is."""
+    def _prepare(self, staged: Mapping[str, bytes]) -> str:
+        """Store the current revision. If a file is read-only, return the reason instead."""
         filesystem, now_ns = RealFileSystem(), self._ports.clock.wall_ns()
         files = ConfigurationFiles(filesystem, self._configuration.directory, self._state)
-        if why := next(filter(None, map(files.read_only, wanted)), ""):
-            return why
+        if reason := next(filter(None, map(files.read_only, staged)), ""):
+            return reason
         if not self._transaction.is_open:
             files.revisions.note(files.read(), by="", why="edited by hand", at_ms=now_ns // 1_000_000)
         return ""
@@ -123,14 +125,14 @@ class ChangeRequests:
         if view is not None and view.applied_ms == applied_ms:
             return ChangeProgress(applied_ms=applied_ms, is_open=True, problems=view.problems)
         reverted = await self._worker.run(self._transaction.reverted)
-        why = reverted.why if reverted is not None and reverted.applied_ms == applied_ms else ""
-        return ChangeProgress(applied_ms=applied_ms, is_open=False, rolled_back=why)
+        reason = reverted.why if reverted is not None and reverted.applied_ms == applied_ms else ""
+        return ChangeProgress(applied_ms=applied_ms, is_open=False, rolled_back=reason)
 
 
 def _number(request: Request, name: str) -> int:
     text = dict(parse_qsl(request.query)).get(name, "")
     if not (text.isascii() and text.isdecimal() and len(text) < 20):
-        raise Refused(400, f"found {name}={text[:20]!r}, expected a whole number")
+        raise Refused(400, f"found {name}={text[:20]!r}, expected an integer")
     return int(text)
 
 

@@ -1,4 +1,4 @@
-"""`gateway shadow`: what is wanted of devices, what they show, and what people do where it differs."""
+"""`gateway shadow`: show the desired and reported values of devices, and resolve differences."""
 
 from __future__ import annotations
 
@@ -26,22 +26,31 @@ if TYPE_CHECKING:
 
 CONFIGURATION: Final = "configuration"
 _STATE: Final = state_option("directory")
-_MISSING: Final = "this gateway shares nothing: see `sync` in its configuration"
+_MISSING: Final = "this gateway has no shadows: see `sync` in its configuration"
 POLL_S: Final = 0.3
 
 
-@click.group(invoke_without_command=True, short_help="Show what is wanted of devices; confirm old values.")
-@click.option("--delta", "only_differing", is_flag=True, help="Only tags that do not show what is wanted.")
+@click.group(invoke_without_command=True, short_help="Show device shadows and confirm desired values.")
+@click.option(
+    "--delta",
+    "only_differing",
+    is_flag=True,
+    help="Show only tags whose reported value differs from the desired one.",
+)
 @JSON_OPTION
 @_STATE
 @click.pass_context
-def shadow(context: click.Context, only_differing: bool, as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as click hands it over
-    """Show the tags in `sync` of a running gateway: what is wanted, and what their devices show."""
+# as click hands it over
+def shadow(context: click.Context, only_differing: bool, as_json: bool, directory: Path | None) -> None:  # noqa: FBT001
+    """Show the device shadows of a running gateway.
+
+    Lists the desired and the reported value of each tag in `sync`.
+    """
     if context.invoked_subcommand is None:
         write_out("\n".join(listed(directory, as_json=as_json, only_differing=only_differing)))
 
 
-@shadow.command(short_help="Write wanted values that were too old.")
+@shadow.command(short_help="Write desired values that need confirmation.")
 @click.argument("names", metavar="DEVICE/TAG[=VALUE]...", nargs=-1, required=True)
 @_STATE
 @click.option(
@@ -59,16 +68,22 @@ def shadow(context: click.Context, only_differing: bool, as_json: bool, director
     metavar="SECONDS",
     help="With `configuration`: roll back if something that worked before still fails after this time.",
 )
-@click.option("--keep-anyway", "anyway", is_flag=True, help="With `configuration`: keep it whatever fails.")
+@click.option(
+    "--keep-anyway",
+    "anyway",
+    is_flag=True,
+    help="With `configuration`: keep the change even if something fails.",
+)
 def confirm(
     names: tuple[str, ...], directory: Path | None, config: Path | None, *, timeout_s: int, anyway: bool
 ) -> None:
-    """Write wanted values to their devices, however old they are. VALUE: which, where several are wanted.
+    """Write desired values to devices, regardless of age. VALUE picks one of several conflicting values.
 
-    `recipes/steel=cloud` chooses a version of a document that two sides have changed.
+    `recipes/steel=cloud` picks a version of a document that both sides have changed.
 
-    `configuration` instead of a tag: apply the files that the other side wants. The gateway keeps them,
-    or rolls back if it works worse with them. It restarts if `journal`, `http` or `cluster` change.
+    With `configuration` instead of a tag, apply the configuration files desired by the peer. The gateway
+    keeps them, or rolls back if something stops working. It restarts if `journal`, `http` or `cluster`
+    change.
     """
     if CONFIGURATION in names:
         for line in apply_configuration(directory, config, timeout_s=timeout_s, anyway=anyway):
@@ -78,11 +93,11 @@ def confirm(
         _ask("confirm", names, directory)
 
 
-@shadow.command(short_help="Forget wanted values.")
+@shadow.command(short_help="Discard desired values.")
 @click.argument("names", metavar="DEVICE/TAG...", nargs=-1, required=True)
 @_STATE
 def discard(names: tuple[str, ...], directory: Path | None) -> None:
-    """Forget what is wanted of tags. Nothing is written."""
+    """Discard the desired values of tags. Nothing is written to devices."""
     _ask("discard", names, directory)
 
 
@@ -92,60 +107,63 @@ def _ask(action: str, names: tuple[str, ...], directory: Path | None) -> None:
 
 
 def listed(state: Path | None, *, as_json: bool, only_differing: bool) -> Iterator[str]:
-    """A line for each tag. Raises `GatewayError`."""
+    """Yield one output line for each shared tag. Raises `GatewayError`."""
     from gateway.features.shadows.api import PATH, Shadows
     from gateway.terminal.control_client import call
 
-    found = msgspec.json.decode(call("GET", PATH, state, {}, missing=_MISSING), type=Shadows).tags
-    tags = [one for one in found if one.delta or not only_differing]
+    all_tags = msgspec.json.decode(call("GET", PATH, state, {}, missing=_MISSING), type=Shadows).tags
+    tags = [view for view in all_tags if view.delta or not only_differing]
     if as_json:
-        yield from (msgspec.json.encode(one).decode() for one in tags)
+        yield from (msgspec.json.encode(view).decode() for view in tags)
     elif not tags:
-        yield "every device shows what is wanted"
+        yield "all reported values match the desired values"
     else:
         yield from table([("NAME", "DESIRED", "REPORTED", "DELTA"), *map(_row, tags)])
 
 
-def _row(one: ShadowView) -> tuple[str, ...]:
+def _row(view: ShadowView) -> tuple[str, ...]:
     from gateway.features.shadows.api import text_of
 
-    reported = text_of(one.reported) or one.quality
-    return one.name, " or ".join(map(text_of, one.choices)) or text_of(one.desired), reported, one.delta
+    reported = text_of(view.reported) or view.quality
+    return view.name, " or ".join(map(text_of, view.choices)) or text_of(view.desired), reported, view.delta
 
 
 def ask(action: str, names: Sequence[str], state: Path | None) -> tuple[list[str], tuple[str, ...]]:
-    """Have something done, one tag after the other: what is so now, and why some were refused."""
+    """Confirm or discard each name in turn. Return the result lines and the rejection reasons."""
     from gateway.features.shadows.api import PATH, Shadows
     from gateway.terminal.control_client import Refused, call
 
-    lines, refused = [], list[str]()
+    lines, rejections = [], list[str]()
     for text in names:
         name, equals, value = text.partition("=")
         fields = {"do": action, "name": name, **({"value": value} if equals else {})}
         try:
             done = msgspec.json.decode(call("PUT", PATH, state, fields, missing=_MISSING), type=Shadows)
         except Refused as error:
-            refused.append(str(error))
+            rejections.append(str(error))
             continue
-        lines += [_said(one) for one in done.tags]
+        lines += [_said(view) for view in done.tags]
         if not done.tags:
-            lines.append(f"{name}: " + (f"{value} counts" if value else "nothing is wanted any more"))
-        refused += done.refused
-    return lines, tuple(refused)
+            lines.append(f"{name}: " + (f"{value} selected" if value else "no desired value remains"))
+        rejections += done.refused
+    return lines, tuple(rejections)
 
 
-def _said(one: ShadowView) -> str:
+def _said(view: ShadowView) -> str:
     from gateway.features.shadows.api import text_of
 
-    if one.desired is None:
-        return f"{one.name}: nothing is wanted any more"
-    return f"{one.name} is set to {text_of(one.desired)}"
+    if view.desired is None:
+        return f"{view.name}: no desired value remains"
+    return f"{view.name} is set to {text_of(view.desired)}"
 
 
 def apply_configuration(
     state: Path | None, config: Path | None, *, timeout_s: int, anyway: bool
 ) -> Iterator[str]:
-    """Yield progress until the change is kept. Raises `GatewayError` if it is refused or rolled back."""
+    """Apply the staged configuration and yield progress lines until it is confirmed.
+
+    Raises `GatewayError` if it is rejected or rolled back.
+    """
     from gateway.config.files import main_file
     from gateway.features.shadows.configuration import NOTHING_STAGED, staged_files
     from gateway.features.shadows.configuration_api import PATH as CHANGE_PATH
@@ -154,21 +172,21 @@ def apply_configuration(
     from gateway.terminal.control_client import NoGateway, Refused, call
 
     state = state or usual_state(main_file(configuration(config)).parent)
-    wanted = staged_files(state)
-    if not wanted:
+    staged = staged_files(state)
+    if not staged:
         raise GatewayError(NOTHING_STAGED)
-    with written_down(state, "apply-configuration", f"{'keep anyway: ' * anyway}{', '.join(wanted)}"[:200]):
+    with written_down(state, "apply-configuration", f"{'keep anyway: ' * anyway}{', '.join(staged)}"[:200]):
         fields = {"timeout_s": str(timeout_s), "anyway": "true" if anyway else "false"}
         try:
             progress = msgspec.json.decode(call("POST", CHANGE_PATH, state, fields), type=ChangeProgress)
         except NoGateway:
-            lines = _write_for_next_start(configuration(config), state, wanted, timeout_s)
+            lines = _write_for_next_start(configuration(config), state, staged, timeout_s)
             progress = None
         except Refused as error:
             if error.code not in {READ_ONLY, HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED}:
                 raise
-            why = str(error) if error.code == READ_ONLY else "it runs an earlier release"
-            lines = _write_without_trial(configuration(config), state, wanted, why)
+            reason = str(error) if error.code == READ_ONLY else "it runs an earlier release"
+            lines = _write_without_trial(configuration(config), state, staged, reason)
             progress = None
     yield from lines if progress is None else _follow(progress, state)
 
@@ -181,53 +199,58 @@ def _follow(progress: ChangeProgress, state: Path) -> Iterator[str]:
 
     yield from (f"wrote {path}" for path in progress.files)
     if progress.restart_for:
-        yield f"the gateway restarts to try the changes to {', '.join(progress.restart_for)}"
-    fields, shown, answered_s = {"applied_ms": str(progress.applied_ms)}, set[str](), time.monotonic()
+        yield f"the gateway is restarting to apply the changes to {', '.join(progress.restart_for)}"
+    fields, printed, last_response_s = {"applied_ms": str(progress.applied_ms)}, set[str](), time.monotonic()
     while progress.is_open:
         time.sleep(POLL_S)
         try:
             progress = msgspec.json.decode(call("GET", CHANGE_PATH, state, fields), type=ChangeProgress)
         except NoGateway as error:
-            if time.monotonic() - answered_s > PATIENCE_S_MAX:
+            if time.monotonic() - last_response_s > PATIENCE_S_MAX:
                 raise GatewayError(
-                    "the gateway has stopped; its next start decides about the change"
+                    "the gateway has stopped; the change will be confirmed or rolled back at its next start"
                 ) from error
             continue
-        answered_s = time.monotonic()
-        yield from (f"waiting: {problem}" for problem in progress.problems if problem not in shown)
-        shown.update(progress.problems)
+        last_response_s = time.monotonic()
+        yield from (f"waiting: {problem}" for problem in progress.problems if problem not in printed)
+        printed.update(progress.problems)
     if progress.rolled_back:
         raise GatewayError(f"rolled back to the previous configuration: {progress.rolled_back}")
-    yield "the new configuration is kept"
+    yield "the new configuration is confirmed"
 
 
-def _validated_home(config: Path, state: Path, wanted: Mapping[str, bytes]) -> Path:
+def _validated_home(config: Path, state: Path, staged: Mapping[str, bytes]) -> Path:
     from gateway.config.files import main_file
     from gateway.features.shadows.configuration import STAGED_ERRORS
     from gateway.pipeline.plan.trial import try_out
 
-    home = main_file(config).parent
-    tried = try_out(config, {home / name: data for name, data in wanted.items()}, state=state).below(home)
+    config_dir = main_file(config).parent
+    tried = try_out(config, {config_dir / name: data for name, data in staged.items()}, state=state).below(
+        config_dir
+    )
     if tried.errors:
         raise GatewayError("\n".join([STAGED_ERRORS, *tried.errors]))
-    return home
+    return config_dir
 
 
 def _write_for_next_start(
-    config: Path, state: Path, wanted: Mapping[str, bytes], timeout_s: int
+    config: Path, state: Path, staged: Mapping[str, bytes], timeout_s: int
 ) -> list[str]:
-    """No gateway runs, so there is no health to compare with: only the start is tried."""
+    """Write the staged files while the gateway is stopped, and return the lines to print.
+
+    There is no health baseline to compare with, so the change rolls back only if the next start fails.
+    """
     from gateway.change.trial_record import TrialRecord, TrialState
     from gateway.disk.filesystem import RealFileSystem
     from gateway.disk.whole import give_to_owner
     from gateway.terminal.access_audit import who
 
-    home, filesystem = _validated_home(config, state, wanted), RealFileSystem()
+    config_dir, filesystem = _validated_home(config, state, staged), RealFileSystem()
     record, now_ms = TrialRecord(filesystem, state), time.time_ns() // 1_000_000
-    trial = TrialState(
+    pending = TrialState(
         by=who(),
-        why="wanted by the shadow",
-        files=tuple(wanted),
+        why="requested through the shadow",
+        files=tuple(staged),
         applied_ms=now_ms,
         confirm_s=timeout_s,
         is_confirmed=True,
@@ -235,44 +258,44 @@ def _write_for_next_start(
     try:
         lock = filesystem.lock(state / LOCK)
     except StorageError as error:
-        raise GatewayError("the gateway runs but does not answer: check `gateway status`") from error
+        raise GatewayError("the gateway is running but not responding: check `gateway status`") from error
     with contextlib.closing(lock):
         earlier = record.load_restart()
         if earlier is not None and not earlier.baseline and not earlier.is_start_attempted:
-            record.keep()  # this command wrote it too
-        record.files.replace(home, wanted, trial.about())
-        record.save_restart(trial)
+            record.keep()  # the earlier change was also written by this command
+        record.files.replace(config_dir, staged, pending.about())
+        record.save_restart(pending)
         change = configuration_change(state)
         for path in (state / LOCK, change.parent, change, record.restart_path):
             give_to_owner(path)
     return [
-        *[f"wrote {home / name}" for name in wanted],
-        "no gateway runs; if its next start fails, it uses the previous configuration",
+        *[f"wrote {config_dir / name}" for name in staged],
+        "the gateway is not running; if its next start fails, it rolls back to the previous configuration",
     ]
 
 
-def _write_without_trial(config: Path, state: Path, wanted: Mapping[str, bytes], why: str) -> list[str]:
+def _write_without_trial(config: Path, state: Path, staged: Mapping[str, bytes], reason: str) -> list[str]:
     from gateway.change.trial_record import TrialRecord
     from gateway.disk.filesystem import RealFileSystem
     from gateway.disk.whole import give_to_owner
 
-    home, record = _validated_home(config, state, wanted), TrialRecord(RealFileSystem(), state)
-    record.files.replace(home, wanted)
+    config_dir, record = _validated_home(config, state, staged), TrialRecord(RealFileSystem(), state)
+    record.files.replace(config_dir, staged)
     record.files.keep()
     give_to_owner(configuration_change(state).parent)
     return [
-        *[f"wrote {home / name}" for name in wanted],
-        f"the gateway cannot try this change or roll it back: {why}",
-        "a reload applies it: systemctl reload edge-gateway",
+        *[f"wrote {config_dir / name}" for name in staged],
+        f"the gateway cannot monitor this change or roll it back: {reason}",
+        "reload to apply it: systemctl reload edge-gateway",
     ]
 
 
 class Hooks(CommandHooks):
-    """The shadows in `gateway watch`."""
+    """Adds a notice about shadows to `gateway watch`."""
 
     def watch_lines(self, status: Status) -> Iterator[NoticeLine]:
-        """Yield the number of desired values that devices do not show, if there are any."""
+        """Yield a notice with the number of desired values that differ from the reported ones, if any."""
         reported = status.services.get("sync") if isinstance(status.services, dict) else None
         if reported is not None and (count := msgspec.to_builtins(reported)["differing"]):
-            values = "wanted value is" if count == 1 else "wanted values are"
-            yield NoticeLine("shadow", f"{count} {values} not there: gateway shadow --delta")
+            values = "desired value is" if count == 1 else "desired values are"
+            yield NoticeLine("shadow", f"{count} {values} not applied: gateway shadow --delta")

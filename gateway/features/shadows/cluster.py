@@ -1,8 +1,8 @@
-"""Shadows and documents that the gateways of a cluster share: each puts what it knows at a key of its own.
+"""Shares shadows and documents between the gateways of a cluster. Each writes its state to its own key.
 
-The keys are TOPIC/GATEWAY, their values are messages with everything. So any member, and any program that
-uses the store of the cluster, reads all of them, and takes part with a key of its own. A message that is too
-long for a value is a file.
+The keys are TOPIC/GATEWAY, and each value is a message with the full state. Any member, and any program that
+uses the cluster's store, can read them all and take part with its own key. A message that is too large for a
+value is stored as a file.
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ from gateway.features.shadows.other_side import OtherSide
 _log = logging.getLogger("gateway.sync")
 
 AGAIN_S: Final = 1.0
-FILE_EVERY_S: Final = 10.0  # at most: each time all of it is written
+FILE_EVERY_S: Final = 10.0  # minimum interval between file writes, as each one rewrites the full state
 JSON: Final = "application/json"
 T = TypeVar("T")
 
 
 class _Refused(GatewayError):
-    """The cluster does not carry it out now."""
+    """The cluster cannot execute the request at the moment."""
 
 
 class ClusterExchange:
-    """For all that is shared with `uplink: cluster`."""
+    """Exchanges the state of all shadows and folders with `uplink: cluster` through the cluster's store."""
 
     def __init__(
         self,
@@ -52,36 +52,38 @@ class ClusterExchange:
         launch: Launch,
         heard: Callable[[str, News], None],
     ) -> None:
-        """`heard(topic, news)`: what another one knows."""
+        """Create the exchange. `heard(topic, news)` is called with the state of another participant."""
         self._cluster: Final = cluster
         self._gateway: Final = gateway
         self._launch: Final = launch
         self._heard: Final = heard
-        self._due: dict[str, OtherSide] = {}  # by topic
-        self._put: Final[dict[str, str]] = {}  # what the key of this gateway holds, by topic
-        self._told: Final[dict[str, tuple[str, Seen]]] = {}  # what was known when it was put
-        self._file_s: Final[dict[str, float]] = {}  # when a topic was put as a file
+        self._due: dict[str, OtherSide] = {}  # state waiting to be written, by topic
+        self._put: Final[dict[str, str]] = {}  # the current value of this gateway's key, by topic
+        # the replica's site and version vector at the last write, by topic
+        self._told: Final[dict[str, tuple[str, Seen]]] = {}
+        self._file_s: Final[dict[str, float]] = {}  # when each topic was last written as a file
         self._topics: frozenset[str] = frozenset()
-        self._missed = ""  # what could not be read
+        self._missed = ""  # the error for a value that could not be read
         self._is_reading = False
         self._is_writing = False
-        self._is_read = False  # what was there, also from an earlier run of this gateway
+        # the existing keys have been read, including those from an earlier run of this gateway
+        self._is_read = False
         self.trouble = ""
         self.messages = 0
         self.bytes = 0
 
     def use(self, topics: Collection[str]) -> None:
-        """Share these from now on."""
+        """Set the topics to share."""
         if frozenset(topics) != self._topics:
             self._topics = frozenset(topics)
             self._is_read = False
 
     def send(self, topic: str, side: OtherSide) -> None:
-        """Put what this gateway knows, within a second."""
+        """Schedule this gateway's state for `topic` to be written within a second."""
         self._due[topic] = side
 
     def each_second(self) -> None:
-        """Follow the others, and put what is due."""
+        """Start watching the other members' keys if necessary, and write any pending state."""
         if not self._topics or self._cluster() is None:
             return
         if not self._is_reading:
@@ -92,16 +94,19 @@ class ClusterExchange:
             self._launch("shadows to the cluster", self._write())
 
     async def _read(self) -> None:
-        """What is there, then what changes; begins anew after a fault, and where other topics are shared."""
+        """Read the existing keys, then watch for changes.
+
+        Returns after an error or when the set of topics changes; `each_second` then starts it again.
+        """
         topics = self._topics
         try:
             revision = 0
             for topic in sorted(topics):
-                found = await self._ask(ClusterRequest(action="list", key=f"{topic}/"))
-                assert isinstance(found, KeysView)
-                revision = found.revision if not revision else min(revision, found.revision)
-                for one in found.keys:
-                    await self._take(one.key, one.value)
+                listing = await self._ask(ClusterRequest(action="list", key=f"{topic}/"))
+                assert isinstance(listing, KeysView)
+                revision = listing.revision if not revision else min(revision, listing.revision)
+                for entry in listing.keys:
+                    await self._take(entry.key, entry.value)
             self._tell_missed()
             self._is_read, self.trouble = True, ""
             while topics == self._topics:
@@ -112,8 +117,8 @@ class ClusterExchange:
                 for change in changes.changes:
                     await self._take(change.key, change.value)
                 self._tell_missed()
-        except _Refused as refused:
-            self.trouble = str(refused)
+        except _Refused as error:
+            self.trouble = str(error)
             await asyncio.sleep(AGAIN_S)
         finally:
             self._is_reading = False
@@ -125,7 +130,8 @@ class ClusterExchange:
 
     async def _take(self, key: str, value: str | None) -> None:
         topic, _, name = key.rpartition("/")
-        if name == self._gateway and value != self._put.get(topic):  # removed, or put by somebody else
+        # this gateway's key was removed or overwritten by another client
+        if name == self._gateway and value != self._put.get(topic):
             self._put.pop(topic, None)
             self._told.pop(topic, None)
         if topic not in self._topics or value is None or (name == self._gateway and self._is_read):
@@ -133,17 +139,17 @@ class ClusterExchange:
         files = self._source().large_values()
         try:
             data = None if files is None else await files.content(value)
-        except GatewayError as error:  # asked for again, once all others were heard
+        except GatewayError as error:  # retried after all other keys have been read
             self._missed = f"{key}: {error}"
             return
         try:
-            news = decode(value.encode() if data is None else data)
-            if not isinstance(news, News):
-                raise WrongMessage("found desired alone, expected a whole message: see shadow.md")
-        except WrongMessage as wrong:
-            _log.warning("a key for a shadow changes nothing", extra={"key": key, "reason": str(wrong)})
+            update = decode(value.encode() if data is None else data)
+            if not isinstance(update, News):
+                raise WrongMessage("found only desired, expected a complete message: see shadow.md")
+        except WrongMessage as invalid:
+            _log.warning("invalid shadow key ignored", extra={"key": key, "reason": str(invalid)})
             return
-        self._heard(topic, news)
+        self._heard(topic, update)
 
     async def _write(self) -> None:
         later: dict[str, OtherSide] = {}
@@ -151,14 +157,14 @@ class ClusterExchange:
             while self._due:
                 topic, side = next(iter(self._due.items()))
                 del self._due[topic]
-                known = side.replica.site, side.replica.seen
-                if known == self._told.get(topic):  # the others can read it already
+                version = side.replica.site, side.replica.seen
+                if version == self._told.get(topic):  # the store already has this state
                     continue
-                news = side.everything()
-                data = encode_news(news)
+                update = side.everything()
+                data = encode_news(update)
                 value = data.decode()
                 if value == self._put.get(topic):
-                    side.sent(news)
+                    side.sent(update)
                     continue
                 is_file = len(data) > VALUE_BYTES_MAX
                 if is_file and time.monotonic() < self._file_s.get(topic, -FILE_EVERY_S) + FILE_EVERY_S:
@@ -169,12 +175,12 @@ class ClusterExchange:
                         self._file_s[topic] = time.monotonic()
                         value = await self._as_file(data)
                     await self._ask(ClusterRequest(action="put", key=f"{topic}/{self._gateway}", value=value))
-                except _Refused as refused:
+                except _Refused as error:
                     self._due.setdefault(topic, side)
-                    self.trouble = str(refused)
+                    self.trouble = str(error)
                     return
-                side.sent(news)
-                self._put[topic], self._told[topic] = value, known
+                side.sent(update)
+                self._put[topic], self._told[topic] = value, version
                 self.messages += 1
                 self.bytes += len(value)
         finally:
@@ -201,27 +207,29 @@ class ClusterExchange:
     def _source(self) -> ClusterSource:
         source = self._cluster()
         if source is None:
-            raise _Refused("the cluster does not run")
+            raise _Refused("the cluster is not running")
         return source
 
     @staticmethod
-    async def _answer(ask: Callable[[Callable[[T], None], Callable[[int, str], None]], None]) -> T:
-        answer: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+    async def _answer(start: Callable[[Callable[[T], None], Callable[[int, str], None]], None]) -> T:
+        future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
 
-        def done(found: T) -> None:
-            if not answer.done():
-                answer.set_result(found)
+        def done(result: T) -> None:
+            if not future.done():
+                future.set_result(result)
 
-        def refused(_code: int, why: str) -> None:
-            if not answer.done():
-                answer.set_exception(_Refused(why))
+        def rejected(_code: int, reason: str) -> None:
+            if not future.done():
+                future.set_exception(_Refused(reason))
 
-        ask(done, refused)
-        return await answer
+        start(done, rejected)
+        return await future
 
 
 def _common(topics: list[str]) -> str:
-    """What all of them begin with, letter by letter; in order, the first and the last tell."""
+    """Return the longest common prefix of `topics`, which must be sorted: only the first and last are
+    compared.
+    """
     first, last = topics[0], topics[-1]
-    ends = [place for place, (one, other) in enumerate(zip(first, last, strict=False)) if one != other]
+    ends = [index for index, (char, other) in enumerate(zip(first, last, strict=False)) if char != other]
     return first[: ends[0]] if ends else min(first, last, key=len)

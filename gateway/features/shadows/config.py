@@ -1,4 +1,4 @@
-"""What users write of `sync`: what both ends of an uplink may change, also while the line is down."""
+"""The `sync` configuration section: data that both ends of an uplink may change, even while disconnected."""
 
 from __future__ import annotations
 
@@ -23,39 +23,40 @@ from gateway.core.errors import PathPart, Problem
 from gateway.core.point import NUMBER_TYPES, Point, ValueType
 
 CLUSTER: Final = "cluster"
-"""The uplink of what the gateways of a cluster share with each other."""
+"""The uplink name that selects sharing between the gateways of a cluster."""
 _OF_CONFIGURATION: Final = ("newest", "gateway", "cloud", "ask")
 
 
 class Sync(Model):
-    """One rule: tags with a shadow that the gateway and a cloud share."""
+    """A rule that shares tag shadows, documents or the configuration with a cloud or a cluster."""
 
     match: Patterns = Field(
         (),
-        description="Patterns of device/tag, as in `publish`: their shadows are shared. They must not match "
-        "switches.",
+        description="Patterns of device/tag, as in `publish`, that select the tags whose shadows are shared. "
+        "They must not match switches.",
     )
     documents: Name | None = Field(
-        None, description="Instead of match: JSON files in `shared/NAME` of the state directory are shared."
+        None, description="Instead of match: share the JSON files in `shared/NAME` in the state directory."
     )
     configuration: bool = Field(
         False,
-        description="Instead of match: the YAML files of the configuration are shared. Changes from the "
-        "other end are checked, and a person applies them.",
+        description="Instead of match: share the YAML files of the configuration. Changes from the peer are "
+        "validated, and an operator applies them.",
     )
     uplink: Name = Field(
-        description="Name of the uplink; or `cluster`: the gateways of the cluster share it by their store."
+        description="Name of the uplink, or `cluster` to share between the gateways of the cluster through "
+        "its store."
     )
     topic: Text = Field(
         min_length=1,
-        description="Topic of a device's shadow, with {device}; or that of the documents. The other end "
+        description="Topic of a device's shadow, with {device}, or topic of the documents. The peer "
         "publishes to this topic followed by /set.",
     )
     both_changed: Literal["newest", "gateway", "cloud", "fields", "sum", "set", "ask"] = Field(
         "newest",
-        description="Which value wins if both ends changed a wanted value independently: the newest one, "
-        "that of the gateway or of the cloud, each field of an object by itself, the sum, the union of "
-        "lists, or what somebody chooses. See shadow.md.",
+        description="How to resolve a conflict if both ends changed a desired value independently: use the "
+        "newest value, the gateway's or the cloud's, merge an object field by field, add up the changes, "
+        "take the union of lists, or let an operator choose. See shadow.md.",
     )
     when: Literal["always", "leading"] = Field(
         "always",
@@ -66,51 +67,53 @@ class Sync(Model):
         "10s",
         validate_default=True,
         alias="within",
-        description="A wanted value up to this age is written automatically. An older one needs a "
+        description="A desired value up to this age is written automatically. An older one needs "
         "confirmation.",
     )
 
     @property
     def folder(self) -> str:
-        """Name of the folder that is shared; empty for tags."""
+        """The name of the shared folder, or "" if the rule shares tags."""
         return "configuration" if self.configuration else self.documents or ""
 
     def problems(self) -> Iterable[Problem]:
-        given = [key for key in ("match", "documents", "configuration") if getattr(self, key)]
-        if len(given) != 1:
-            found = " and ".join(given) or "neither match, documents nor configuration"
-            yield Problem((), found, "one of match, documents and configuration: what is shared")
+        keys = [key for key in ("match", "documents", "configuration") if getattr(self, key)]
+        if len(keys) != 1:
+            found = " and ".join(keys) or "neither match, documents nor configuration"
+            yield Problem((), found, "exactly one of match, documents and configuration")
         elif self.documents == "configuration":
             yield Problem(
-                ("documents",), "documents called configuration", "another name, or configuration: true"
+                ("documents",), "documents named configuration", "another name, or configuration: true"
             )
         elif self.configuration and self.both_changed not in _OF_CONFIGURATION:
-            found = f"{self.both_changed} with configuration, whose files are whole texts"
+            found = f"{self.both_changed} with configuration, whose files cannot be merged"
             yield Problem(("both_changed",), found, one_of(_OF_CONFIGURATION))
         elif self.folder and "within_ns" in self.model_fields_set:
-            yield Problem(("within",), "within with documents", "no within: their changes are never too old")
+            yield Problem(
+                ("within",), "within with documents", "no within: changes to documents do not expire"
+            )
 
 
 class SyncedPoint(msgspec.Struct, frozen=True):
-    """One tag of a rule."""
+    """A shared tag and the rule that selects it."""
 
     point: Point
     model: Sync
 
 
 class ShadowSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """What one device shares over one topic."""
+    """The tags of one device, or one folder of documents, shared on one topic."""
 
     uplink: str
     topic: str
-    topic_filter: str  # finds what the other end says of this and other devices
+    topic_filter: str  # matches the peer's messages for this device and the rule's other devices
     device: str = ""
     points: tuple[SyncedPoint, ...] = ()
-    documents: Sync | None = None  # instead of a device
+    documents: Sync | None = None  # set instead of `device` for a shared folder
 
 
 class SyncSpec(msgspec.Struct, frozen=True):
-    """The section `sync`, with at least one shadow."""
+    """The compiled `sync` section. It has at least one shadow."""
 
     shadows: tuple[ShadowSpec, ...]
 
@@ -129,24 +132,26 @@ def read_sync(reading: Reading) -> SyncSpec | None:
 
 
 class _SyncRules:
-    """Checks the section, and expands its patterns."""
+    """Validates the `sync` section and expands its patterns."""
 
     def __init__(self, reading: Reading) -> None:
         cluster = reading.section(ClusterSection)
-        points = [one for rule in reading.host.expose for one in rule.points]
-        self._switched: Final = {one.point.name for one in points if one.model.write and one.model.is_switch}
+        points = [exposed for rule in reading.host.expose for exposed in rule.points]
+        self._switched: Final = {
+            exposed.point.name for exposed in points if exposed.model.write and exposed.model.is_switch
+        }
         self._reading: Final = reading
         self._topics: Final = reading.host.topics
         self._selection: Final = reading.host.selection
         self._algorithm: Final = "" if cluster is None else cluster.algorithm
         self._has_store: Final = cluster is not None or reading.section(CacheSection) is not None
         self._faults: Final = reading.faults
-        self._names: Final[dict[str, FilePosition]] = {}  # of documents
-        self._owners: Final[dict[str, int]] = {}  # of tags: the rule that has each
+        self._names: Final[dict[str, FilePosition]] = {}  # where each shared folder is first named
+        self._owners: Final[dict[str, int]] = {}  # index of the rule that shares each tag
 
     def build(self) -> tuple[ShadowSpec, ...]:
-        """One for each device and topic."""
-        found: dict[tuple[str, str, str], list[SyncedPoint]] = {}
+        """Return one `ShadowSpec` for each device and topic, and one for each shared folder."""
+        points_by_shadow: dict[tuple[str, str, str], list[SyncedPoint]] = {}
         folders: list[ShadowSpec] = []
         for index, node, model in self._reading.entries(Sync):
             if not self._is_sound(node, model):
@@ -157,8 +162,8 @@ class _SyncRules:
                 for device, tags in self._points(index, node, model):
                     topic = self._claim(node, model, device.name)
                     if topic:
-                        own = found.setdefault((model.uplink, topic, device.name), [])
-                        own.extend([SyncedPoint(tag.point, model) for tag in tags])
+                        shadow_points = points_by_shadow.setdefault((model.uplink, topic, device.name), [])
+                        shadow_points.extend([SyncedPoint(tag.point, model) for tag in tags])
         return tuple(
             [
                 ShadowSpec(
@@ -168,7 +173,7 @@ class _SyncRules:
                     device=device,
                     points=tuple(points),
                 )
-                for (uplink, topic, device), points in found.items()
+                for (uplink, topic, device), points in points_by_shadow.items()
             ]
             + folders
         )
@@ -183,18 +188,23 @@ class _SyncRules:
             yield ShadowSpec(uplink=model.uplink, topic=topic, topic_filter=f"{topic}/set", documents=model)
 
     def _claim(self, node: Node, model: Sync, device: str) -> str:
-        """Claim a shadow's topic, and the one with `/set` for the other end. Return the first, or ""."""
+        """Reserve a shadow's topic and the peer's `/set` topic.
+
+        Return the shadow's topic, or "" if it is invalid.
+        """
         topics = self._topics
-        place, uplink = locate(node, ("topic",), node.place), topics.uplinks.get(model.uplink)
-        known = ("site", "gateway", "device") if model.match else ("site", "gateway")
-        if not topics.check(model.topic, place, known=known) or (uplink is None and model.uplink != CLUSTER):
+        position, uplink = locate(node, ("topic",), node.place), topics.uplinks.get(model.uplink)
+        placeholders = ("site", "gateway", "device") if model.match else ("site", "gateway")
+        if not topics.check(model.topic, position, known=placeholders) or (
+            uplink is None and model.uplink != CLUSTER
+        ):
             return ""
         topic = topic_of(model.topic, {"site": "", **topics.names, "device": device})
         owner = device or f"the documents {model.folder}"
         if uplink is not None:
-            topics.claim(uplink, topic, Use(place, "shadow", owner))
-            topics.claim(uplink, f"{topic}/set", Use(place, "commands", owner))
-            topics.count_subscription(uplink, f"{model.topic}/set", place)
+            topics.claim(uplink, topic, Use(position, "shadow", owner))
+            topics.claim(uplink, f"{topic}/set", Use(position, "commands", owner))
+            topics.count_subscription(uplink, f"{model.topic}/set", position)
         return topic
 
     def _filter(self, topic: str) -> str:
@@ -202,59 +212,67 @@ class _SyncRules:
         return f"{self._topics.of_gateway('/'.join(levels))}/set"
 
     def _is_sound(self, node: Node, model: Sync) -> bool:
-        is_sound = not model.match or self._selection.check(node, model.match)
+        is_valid = not model.match or self._selection.check(node, model.match)
         uplink = self._topics.uplinks.get(model.uplink)
         names = self._topics.uplink_names
         if model.uplink == CLUSTER and self._has_store and uplink is None:
             pass
         elif model.uplink not in names:
             self._fault(node, ("uplink",), f"no uplink '{clip(model.uplink)}'", choice(model.uplink, names))
-            is_sound = False
+            is_valid = False
         elif uplink is not None and (not uplink.model.takes_documents or _has_no_topics(uplink)):
-            found = f"an uplink of kind {uplink.kind}, which has no shadows"
-            self._fault(node, ("uplink",), found, "one that has topics, such as mqtt")
-            is_sound = False
+            found = f"an uplink of kind {uplink.kind}, which does not support shadows"
+            self._fault(node, ("uplink",), found, "an uplink with topics, such as mqtt")
+            is_valid = False
         if model.when == "leading" and (not self._algorithm or self._algorithm == "pbft"):
             found = f"leading with {self._algorithm}" if self._algorithm else "leading without a cluster"
-            self._fault(node, ("when",), found, "a `cluster` in which one leads, or always")
-            is_sound = False
+            self._fault(node, ("when",), found, "a `cluster` that has a leader, or when: always")
+            is_valid = False
         if model.configuration and model.uplink == CLUSTER and "{gateway}" not in model.topic:
             expected = "a topic for each gateway, as their configurations differ"
             self._fault(node, ("topic",), f"{shown(model.topic)} without {{gateway}}", expected)
-            is_sound = False
+            is_valid = False
         if model.match and "{device}" not in model.topic:
             self._fault(
                 node, ("topic",), f"{shown(model.topic)} without {{device}}", "a topic for each device"
             )
-            is_sound = False
-        return is_sound
+            is_valid = False
+        return is_valid
 
     def _points(self, index: int, node: Node, model: Sync) -> Iterator[tuple[DeviceSpec, list[TagSpec]]]:
-        """Those that can be shared. One example is told of each fault."""
-        told = set()
+        """Yield each matching device with its tags that can be shared.
+
+        Each kind of error is reported only once.
+        """
+        reported = set()
         for device, names in self._selection.matching(model.match):
             tags = [device.tags[name] for name in names]
-            sound = []
+            valid = []
             for tag in tags:
-                kind, fault = self._fault_of(index, tag, model)
+                kind, problem = self._fault_of(index, tag, model)
                 if not kind:
-                    sound.append(tag)
-                elif kind not in told:
-                    told.add(kind)
-                    self._fault(node, (kind,), *fault)
-            if sound:
-                yield device, sound
+                    valid.append(tag)
+                elif kind not in reported:
+                    reported.add(kind)
+                    self._fault(node, (kind,), *problem)
+            if valid:
+                yield device, valid
 
     def _fault_of(self, index: int, tag: TagSpec, model: Sync) -> tuple[str, tuple[str, str]]:
-        """The key that is wrong, what was found and what is expected; empty: nothing is."""
+        """Return (key, (found, expected)) for the reason why `tag` cannot be shared.
+
+        The key is "" if it can.
+        """
         name, kind = tag.point.name, tag.point.type
         if tag.point.writable and (tag.model.is_switch or name in self._switched):
-            expected = f"set-points only ('!{name}' leaves it out): what comes late must not switch"
-            return "match", (f"{name}, which switches", expected)
+            expected = (
+                f"set-points only (exclude it with '!{name}'): a delayed value must not operate a switch"
+            )
+            return "match", (f"{name}, which is a switch", expected)
         if self._owners.setdefault(name, index) != index:
             return "match", (f"{name} again", f"each tag in one rule (first: sync {self._owners[name] + 1})")
         if model.both_changed == "sum" and kind not in NUMBER_TYPES:
-            return "both_changed", (f"sum with {name}, a {kind.value}", "newest, or numbers alone")
+            return "both_changed", (f"sum with {name}, a {kind.value}", "newest, or numeric tags only")
         if model.both_changed in {"fields", "set"} and kind is not ValueType.STRUCTURE:
             return "both_changed", (
                 f"{model.both_changed} with {name}, a {kind.value}",

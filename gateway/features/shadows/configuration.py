@@ -1,7 +1,7 @@
-"""The configuration as the other side sees and wants it. What is wanted is checked, and nothing is changed.
+"""Shares the configuration with a peer. Desired files are validated and staged, but never applied here.
 
-Only a person takes over what a cloud wants: `gateway shadow confirm configuration`. A file that somebody
-changes here is also what the gateway wants of it, beside what the cloud wants, for `both_changed` to judge.
+Only an operator applies them, with `gateway shadow confirm configuration`. A local edit also counts as the
+gateway's desired version of that file, so `both_changed` resolves conflicts with the cloud's version.
 """
 
 from __future__ import annotations
@@ -28,25 +28,31 @@ from gateway.features.shadows.messages import ALL_DESIRED, DesiredChange
 from gateway.features.shadows.other_side import OtherSide
 from gateway.features.shadows.undecided import UndecidedFiles, chosen, question
 
-FILE_BYTES_MAX: Final = 48_000  # so that a message can hold it
+FILE_BYTES_MAX: Final = 48_000  # so that a file fits in one message
 FILES_MAX: Final = 200
 LOOK_EVERY_MS: Final = 10_000
 ERRORS_SHOWN_MAX: Final = 5
-CONFIRM: Final = "no errors: `gateway shadow confirm configuration` takes it over"
-NOTHING_STAGED: Final = (
-    "nothing is wanted of the configuration that has no error: see `gateway shadow --delta`"
+CONFIRM: Final = "no errors: apply it with `gateway shadow confirm configuration`"
+NOTHING_STAGED: Final = "there is no valid desired configuration to apply: see `gateway shadow --delta`"
+STAGED_ERRORS: Final = (
+    "the configuration has changed since these files were staged, and they now cause errors:"
 )
-STAGED_ERRORS: Final = "the configuration has changed, and with these files it has errors:"
 Check = Callable[[Mapping[str, str]], Awaitable[Sequence[str]]]
-"""`check(files)`: the errors of the configuration with these files instead of its own."""
+"""`check(files)` returns the errors that the configuration would have with `files` replacing its current
+ones.
+"""
 
 
 class SharedConfiguration:
-    """`reported/FILE` is the text of a YAML file, `desired/FILE` the wanted one, `delta/FILE` its errors."""
+    """The configuration as a shadow.
+
+    `reported/FILE` is the text of a YAML file, `desired/FILE` is its desired text, and `delta/FILE` its
+    errors.
+    """
 
     def __init__(
         self,
-        home: Path,
+        config_dir: Path,
         directory: Path,
         side: OtherSide,
         rule: BothChanged = "newest",
@@ -57,105 +63,121 @@ class SharedConfiguration:
         run_in_thread: RunInThread,
         now_ms: Callable[[], int],
     ) -> None:
-        """`home`: of the configuration. `directory`: for files that are wanted and have no error."""
+        """Create the shadow of the configuration in `config_dir`.
+
+        Valid desired files are staged in `directory`.
+        """
         self.directory: Final = directory
         self.side: Final = side
         self.rule = rule
-        self.known: Final[dict[str, Any]] = {}  # nothing of it is kept: the files are there
-        self.faults: dict[str, str] = {}  # by file, why it is not as wanted
-        self._home: Final = home
+        self.known: Final[dict[str, Any]] = {}  # always empty: the files themselves are the persistent state
+        self.faults: dict[str, str] = {}  # why each file differs from its desired text, by file name
+        self._home: Final = config_dir
         self._check: Final = check
         self._secrets: Final = SharedSecrets(filesystem, directory.parent.parent, kinds)
         self._filesystem: Final = filesystem
         self._run_in_thread: Final = run_in_thread
         self._now_ms: Final = now_ms
         self._heard: list[News | DesiredChange] = []
-        self._next_ms = 0  # not before, unless the other side says something
+        self._next_ms = 0  # time of the next poll, unless a message arrives from the peer first
         self._checked: tuple[dict[str, str], dict[str, str]] | None = (
-            None  # files, and what is wanted of them
+            None  # the reported and desired files that were last validated
         )
         self._undecided: dict[str, Settled] = {}
         self._versions: Final = UndecidedFiles(directory, filesystem)
 
     def use(self, rule: BothChanged) -> None:
-        """It applies from now on."""
+        """Set the conflict policy."""
         self.rule, self._next_ms = rule, 0
 
-    def hear(self, said: News | DesiredChange) -> None:
-        """To be taken by the next `look`."""
-        self._heard.append(said)
+    def hear(self, message: News | DesiredChange) -> None:
+        """Queue a message from the peer for the next `look`."""
+        self._heard.append(message)
 
     async def look(self) -> bool:
-        """Tell the files, and check what is wanted. Whether anything changed. Raises `StorageError`."""
+        """Report the current files and validate the desired ones. Return whether anything changed.
+
+        Raises `StorageError`.
+        """
         if not self._heard and self._now_ms() < self._next_ms:
             return False
         self._next_ms = self._now_ms() + LOOK_EVERY_MS
         files: dict[str, str] = {}
         await self._run_in_thread(lambda: files.update(self._secrets.report(self._kept_texts())))
         self._note_edited(files)
-        heard, self._heard = self._heard, []
-        for said in heard:
-            self._take(said)
-        asked = dict(self._wanted())
-        wanted: dict[str, str] = {}
-        await self._run_in_thread(lambda: wanted.update(self._secrets.changed(asked)))
-        if (files, wanted) != self._checked:
-            self.faults = await self._judged(wanted)
-            self._checked = files, wanted
-        questions = {
-            name: question(found, f"{self.directory.name}/{name}", self._versions.directory.name)
-            for name, found in self._undecided.items()
+        received, self._heard = self._heard, []
+        for message in received:
+            self._take(message)
+        desired = dict(self._wanted())
+        changed: dict[str, str] = {}
+        await self._run_in_thread(lambda: changed.update(self._secrets.changed(desired)))
+        if (files, changed) != self._checked:
+            self.faults = await self._judged(changed)
+            self._checked = files, changed
+        conflicts = {
+            name: question(conflict, f"{self.directory.name}/{name}", self._versions.directory.name)
+            for name, conflict in self._undecided.items()
         }
-        self.faults = {name: why for name, why in self.faults.items() if name in wanted} | questions
+        self.faults = {name: reason for name, reason in self.faults.items() if name in changed} | conflicts
         await self._run_in_thread(lambda: self._versions.write(self._undecided, ".yaml", _as_text))
-        return self._tell(files) or bool(heard)
+        return self._tell(files) or bool(received)
 
     def _kept_texts(self) -> dict[str, str]:
-        """Return the files without a change on trial, whose rollback would look like an edit made here."""
+        """Return the files as they were before any change that is pending confirmation.
+
+        Otherwise its rollback would look like a local edit.
+        """
         state = self.directory.parent.parent
         record = FileSet(self._filesystem, configuration_change(state))
-        earlier, found = record.pending(), texts(self._home, state)
-        change = earlier or record.pending()  # it may have ended or begun during the read
+        earlier, contents = record.pending(), texts(self._home, state)
+        change = earlier or record.pending()  # a change may have ended or started during the read
         for file in change.files if change is not None and ON_TRIAL in change.about else ():
             if file.is_secret:
                 continue
             if file.before is None or len(file.before) > FILE_BYTES_MAX:
-                found.pop(file.name, None)
+                contents.pop(file.name, None)
             else:
-                found[file.name] = io.TextIOWrapper(io.BytesIO(file.before), errors="replace").read()
-        return found
+                contents[file.name] = io.TextIOWrapper(io.BytesIO(file.before), errors="replace").read()
+        return contents
 
     def _note_edited(self, files: Mapping[str, str]) -> None:
-        """What somebody changed here since it was told last, unless that is what the other side wants."""
+        """Record each file edited locally since the last report as desired, unless it already has the desired
+        text.
+        """
         replica = self.side.replica
         for name, text in files.items():
-            told = [one.value for one in replica.changes(f"reported/{name}") if one.site == replica.site]
-            wanted = read(replica, f"desired/{name}", self.rule)
-            if told and told != [text] and (wanted is None or wanted.value != text):
+            reported = [
+                change.value for change in replica.changes(f"reported/{name}") if change.site == replica.site
+            ]
+            desired = read(replica, f"desired/{name}", self.rule)
+            if reported and reported != [text] and (desired is None or desired.value != text):
                 write(replica, f"desired/{name}", text, self.rule, self._now_ms(), decides=False)
 
-    def _take(self, said: News | DesiredChange) -> None:
-        if isinstance(said, News):
-            self.side.hear(said)
+    def _take(self, message: News | DesiredChange) -> None:
+        if isinstance(message, News):
+            self.side.hear(message)
             return
-        if ALL_DESIRED in said.removed:
+        if ALL_DESIRED in message.removed:
             self.discard()
             return
         replica = self.side.replica
         site = f"{CLOUD_OF}{replica.site.partition('/')[2]}"
-        now_ms = self._now_ms() if said.at_ms is None else said.at_ms
-        for path, text in {**said.values, **dict.fromkeys(said.removed)}.items():
-            is_newer = all(one.number < now_ms for one in replica.changes(path))
+        now_ms = self._now_ms() if message.at_ms is None else message.at_ms
+        for path, text in {**message.values, **dict.fromkeys(message.removed)}.items():
+            is_newer = all(change.number < now_ms for change in replica.changes(path))
             write(replica, path, text, self.rule, now_ms, site=site, decides=is_newer)
 
     def discard(self) -> None:
-        """Nothing is wanted any more."""
+        """Discard all desired files."""
         self._next_ms = 0
         for name in [*self._undecided, *[name for name, _ in self._wanted()]]:
             write(self.side.replica, f"desired/{name}", None, self.rule, self._now_ms())
 
     def choose(self, name: str, version: str) -> str:
-        """Decide for one of several versions, `gw-1` or `cloud`. Why not; empty where it is done."""
+        """Resolve a conflict in favour of `version`, such as `gw-1` or `cloud`.
+
+        Return the error, or "" on success.
+        """
         choice = chosen(self._undecided.get(name), version, f"{self.directory.name}/{name}")
         if isinstance(choice, str):
             return choice
@@ -164,52 +186,58 @@ class SharedConfiguration:
         return ""
 
     def choices(self, name: str) -> tuple[str, ...]:
-        """Among which versions somebody must choose."""
-        found = self._undecided.get(name)
-        return () if found is None else tuple(names_of(found.choices))
+        """Return the names of the conflicting versions of a file."""
+        conflict = self._undecided.get(name)
+        return () if conflict is None else tuple(names_of(conflict.choices))
 
     def _wanted(self) -> list[tuple[str, str]]:
-        """The text that each file is to have. None is removed from here."""
-        found = {
-            path.removeprefix("desired/"): one
+        """Return the desired text of each file that has no conflict. A shadow never deletes a file."""
+        resolved = {
+            path.removeprefix("desired/"): entry
             for path in self.side.replica
-            if path.startswith("desired/") and (one := read(self.side.replica, path, self.rule)) is not None
+            if path.startswith("desired/") and (entry := read(self.side.replica, path, self.rule)) is not None
         }
-        self._undecided = {name: one for name, one in found.items() if one.choices}
-        texts = {name: one.value for name, one in found.items() if not one.choices}
+        self._undecided = {name: entry for name, entry in resolved.items() if entry.choices}
+        texts = {name: entry.value for name, entry in resolved.items() if not entry.choices}
         return [(name, text if isinstance(text, str) else "") for name, text in texts.items()]
 
-    async def _judged(self, wanted: Mapping[str, str]) -> dict[str, str]:
-        """Why each file is not as wanted. Those without an error are in `directory` then, all or none."""
-        wrong = {name: why for name, text in wanted.items() if (why := _fault_of(name, text))}
+    async def _judged(self, desired: Mapping[str, str]) -> dict[str, str]:
+        """Validate the desired files and return a status message for each.
+
+        If all are valid they are staged in `directory`; otherwise none is.
+        """
+        file_errors = {name: reason for name, text in desired.items() if (reason := _fault_of(name, text))}
         restored: dict[str, str] = {}
-        await self._run_in_thread(lambda: wrong.update(self._secrets.restore(wanted, into=restored)))
+        await self._run_in_thread(lambda: file_errors.update(self._secrets.restore(desired, into=restored)))
         errors: Sequence[str] = ()
-        if wanted and not wrong:
+        if desired and not file_errors:
             errors = await self._check(restored)
-        is_sound = bool(wanted) and not wrong and not errors
-        await self._run_in_thread(lambda: self._stage(restored if is_sound else {}))
-        said = "; ".join(errors[:ERRORS_SHOWN_MAX]) or CONFIRM
+        is_valid = bool(desired) and not file_errors and not errors
+        await self._run_in_thread(lambda: self._stage(restored if is_valid else {}))
+        summary = "; ".join(errors[:ERRORS_SHOWN_MAX]) or CONFIRM
         return {
-            name: wrong.get(name) or ("" if wrong else said) or "another file is wrong" for name in wanted
+            name: file_errors.get(name) or ("" if file_errors else summary) or "another file has errors"
+            for name in desired
         }
 
-    def _stage(self, wanted: Mapping[str, str]) -> None:
+    def _stage(self, desired: Mapping[str, str]) -> None:
         shutil.rmtree(self.directory, ignore_errors=True)
-        if wanted:
-            _put_files(self._filesystem, self.directory, wanted)
+        if desired:
+            _put_files(self._filesystem, self.directory, desired)
 
     def _tell(self, files: Mapping[str, str]) -> bool:
-        there = {f"reported/{name}": text for name, text in files.items()}
-        there |= {f"delta/{name}": why for name, why in self.faults.items()}
+        current = {f"reported/{name}": text for name, text in files.items()}
+        current |= {f"delta/{name}": reason for name, reason in self.faults.items()}
         replica = self.side.replica
-        own = [path for path in replica if not path.startswith("desired/")]
-        known = {path: found.value for path in own if (found := read(replica, path, "newest")) is not None}
-        new = {path: text for path, text in there.items() if known.get(path) != text}
-        gone = [path for path in known if path not in there]
-        if new or gone:
-            replica.write(new, self._now_ms(), removed=gone)
-        return bool(new or gone)
+        local_paths = [path for path in replica if not path.startswith("desired/")]
+        previous = {
+            path: entry.value for path in local_paths if (entry := read(replica, path, "newest")) is not None
+        }
+        new = {path: text for path, text in current.items() if previous.get(path) != text}
+        removed = [path for path in previous if path not in current]
+        if new or removed:
+            replica.write(new, self._now_ms(), removed=removed)
+        return bool(new or removed)
 
 
 def _as_text(value: Any) -> bytes:
@@ -217,35 +245,38 @@ def _as_text(value: Any) -> bytes:
 
 
 def _fault_of(name: str, text: str) -> str:
-    if why := fault_of_name(name):
-        return f"its name is not that of a YAML file in the configuration: {why}"
-    return "" if text else "found no text, expected that of the whole file"
+    if reason := fault_of_name(name):
+        return f"not a valid name for a YAML file of the configuration: {reason}"
+    return "" if text else "found no text, expected the complete text of the file"
 
 
-def texts(home: Path, state: Path) -> dict[str, str]:
-    """By name, every YAML file of a configuration that fits a message. Raises `StorageError`."""
-    found = {}
+def texts(config_dir: Path, state: Path) -> dict[str, str]:
+    """Return the text of each YAML file in `config_dir` that fits in a message, by name.
+
+    Raises `StorageError`.
+    """
+    contents = {}
     try:
-        for path in islice(yaml_files(home, state), FILES_MAX):
+        for path in islice(yaml_files(config_dir, state), FILES_MAX):
             if path.stat().st_size <= FILE_BYTES_MAX:
-                found[path.relative_to(home).as_posix()] = path.read_text(errors="replace")
+                contents[path.relative_to(config_dir).as_posix()] = path.read_text(errors="replace")
     except OSError as error:
-        raise StorageError(f"{home}: cannot be read: {error.strerror or error}") from error
-    return found
+        raise StorageError(f"cannot read {config_dir}: {error.strerror or error}") from error
+    return contents
 
 
 def staged_files(state: Path) -> dict[str, bytes]:
-    """Return the wanted files that passed validation, by name. Raises `StorageError`."""
+    """Return the desired files that passed validation, by name. Raises `StorageError`."""
     staged = state / "shared" / "configuration"
     return {name: text.encode() for name, text in texts(staged, staged).items()} if staged.is_dir() else {}
 
 
-def _put_files(filesystem: FileSystem, home: Path, wanted: Mapping[str, str]) -> None:
-    """Write them there, each whole. Raises `StorageError`."""
-    for name, text in wanted.items():
-        path = home / name
+def _put_files(filesystem: FileSystem, directory: Path, desired: Mapping[str, str]) -> None:
+    """Write the files into `directory`, each one atomically. Raises `StorageError`."""
+    for name, text in desired.items():
+        path = directory / name
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             replace_file(filesystem, path, text.encode())
         except OSError as error:
-            raise StorageError(f"{path}: cannot be written: {error.strerror or error}") from error
+            raise StorageError(f"cannot write {path}: {error.strerror or error}") from error

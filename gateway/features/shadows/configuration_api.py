@@ -1,4 +1,4 @@
-"""The requests of `gateway shadow confirm configuration`, on the control socket."""
+"""The control socket requests that `gateway shadow confirm configuration` uses."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ import msgspec
 PATH: Final = "/v1/configuration/change"
 """POST `?timeout_s=60&anyway=false` applies the staged files. GET `?applied_ms=…` returns the progress."""
 READ_ONLY: Final = 423
-"""The status if the gateway may not write its configuration."""
+"""The HTTP status returned if the gateway's configuration is read-only."""
 
 
 class ChangeProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """The response to both requests."""
+    """The progress of a configuration change, returned by both GET and POST."""
 
     applied_ms: int  # identifies the change
     is_open: bool
-    files: tuple[str, ...] = ()  # whole paths; only in the response to POST
-    restart_for: tuple[str, ...] = ()  # the sections that are tried by a restart
-    problems: tuple[str, ...] = ()  # what is worse than before
-    rolled_back: str = ""  # why
+    files: tuple[str, ...] = ()  # full paths; only in the response to POST
+    restart_for: tuple[str, ...] = ()  # the changed sections that need a restart
+    problems: tuple[str, ...] = ()  # what has stopped working since the change
+    rolled_back: str = ""  # the reason for the rollback, or ""

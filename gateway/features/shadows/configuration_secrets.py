@@ -1,4 +1,4 @@
-"""A shared configuration leaves the gateway with placeholders for its secrets, and gets them back."""
+"""Replaces secrets with placeholders in a shared configuration, and restores them in files from the peer."""
 
 from __future__ import annotations
 
@@ -18,15 +18,19 @@ KEY_FILE: Final = "shadow.key"
 
 
 class SharedSecrets:
-    """Every method blocks and raises `StorageError`."""
+    """Hides and restores the secrets in configuration files.
+
+    Every method blocks and raises `StorageError`.
+    """
 
     def __init__(self, filesystem: FileSystem, state: Path, kinds: Kinds) -> None:
         self._filesystem: Final = filesystem
         self._key_file: Final = WholeFile(filesystem, state / CONFIGURATION / KEY_FILE)
         self._kinds: Final = kinds
         self._placeholders: SecretPlaceholders | None = None
-        self._files: dict[str, str] = {}  # as they were last reported, with their secrets
-        self._hidden: dict[str, str] = {}  # by text: files are compared every few seconds, but rarely change
+        self._files: dict[str, str] = {}  # the files as last reported, including their secrets
+        # cache of redacted texts by original text: files are compared every few seconds but rarely change
+        self._hidden: dict[str, str] = {}
 
     def report(self, files: Mapping[str, str]) -> dict[str, str]:
         """Return the gateway's files without secrets, and remember them for `restore`."""
@@ -34,25 +38,30 @@ class SharedSecrets:
             self._files, self._hidden = dict(files), {}
         return {name: self._hide(text) for name, text in files.items()}
 
-    def changed(self, wanted: Mapping[str, str]) -> dict[str, str]:
-        """Return the wanted files that differ from the gateway's, whether they have placeholders or not."""
-        texts = {*self._files.values(), *wanted.values()}
+    def changed(self, desired: Mapping[str, str]) -> dict[str, str]:
+        """Return the desired files that differ from the gateway's, whether they contain
+        placeholders or not.
+        """
+        texts = {*self._files.values(), *desired.values()}
         self._hidden = {text: hidden for text, hidden in self._hidden.items() if text in texts}
         return {
             name: text
-            for name, text in wanted.items()
+            for name, text in desired.items()
             if name not in self._files or self._hide(text) != self._hide(self._files[name])
         }
 
-    def restore(self, wanted: Mapping[str, str], *, into: dict[str, str]) -> dict[str, str]:
-        """Add the wanted files with their secrets to `into`. Return, by name, why a file cannot get them."""
-        faults: dict[str, str] = {}
-        for name, text in wanted.items():
+    def restore(self, desired: Mapping[str, str], *, into: dict[str, str]) -> dict[str, str]:
+        """Restore the secrets in the desired files and add the results to `into`.
+
+        Return the errors by file name.
+        """
+        errors: dict[str, str] = {}
+        for name, text in desired.items():
             try:
                 into[name] = self._open().restore(name, text, self._files.values())
             except ConfigError as error:
-                faults[name] = str(error)
-        return faults
+                errors[name] = str(error)
+        return errors
 
     def _hide(self, text: str) -> str:
         if text not in self._hidden:

@@ -13,7 +13,7 @@ FEATURE: Final = Feature(
         "sync": Section(
             "config:Sync",
             read="config:read_sync",
-            list_of="Tags whose wanted values the gateway and a cloud share.",
+            list_of="Tags whose desired values are shared between the gateway and a cloud.",
         )
     },
     compile="plan:PLANNER",

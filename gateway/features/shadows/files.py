@@ -18,10 +18,10 @@ from gateway.features.shadows.storage import SavedShadows
 
 
 def shadows_without_secrets(data: bytes, kinds: Kinds) -> bytes:
-    """Return the file of shadows without those that hold a configuration with inline secrets.
+    """Return the stored shadows file without the shadows that hold a configuration with inline secrets.
 
-    A cloud may have sent one. Such a shadow is synchronized again after a restore; the wanted values of tags
-    stay. Raises `StorageError` if the file is damaged.
+    A cloud may have sent such a configuration. That shadow is synchronised again after a restore; the desired
+    values of tags are kept. Raises `StorageError` if the file is corrupt.
     """
     with tempfile.TemporaryDirectory() as directory:
         file = WholeFile(RealFileSystem(), Path(directory, "shadows"))

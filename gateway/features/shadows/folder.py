@@ -1,8 +1,8 @@
-"""Documents that both ends may change: JSON files in a folder, each with its name as the path.
+"""Shared documents: JSON files in a folder that both ends may change. Each file's name is its replica path.
 
-A file that somebody changed is a change of this side, and what the other side changed becomes a file. A file
-that changed meanwhile is never replaced: it is looked at first. Where somebody must choose between versions,
-the file stays as it is, and the other ones are beside the folder.
+A local edit becomes a change in the replica, and the peer's changes are written to the files. A file that was
+edited since the last scan is never overwritten: it is read first. If an operator must resolve a conflict, the
+file stays unchanged and the conflicting versions are written next to the folder.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ from gateway.features.shadows.undecided import UndecidedFiles, chosen, question
 from gateway.pipeline.translate.command_value import Refused, parse_json
 
 SUFFIX: Final = ".json"
-FILE_BYTES_MAX: Final = 48_000  # so that a message can hold it
+FILE_BYTES_MAX: Final = 48_000  # so that a file fits in one message
 FILES_MAX: Final = 1_000
 PART: Final = "documents"
 
 
 class _File(msgspec.Struct, frozen=True):
-    """One file as it was when it was read."""
+    """The state of a file when it was last read."""
 
-    stamp: tuple[int, int, int]  # by which it is the same: time of change, size and inode
+    stamp: tuple[int, int, int]  # detects changes: modification time, size and inode
     value: Any = None
-    fault: str = ""  # why it is not shared
+    fault: str = ""  # why the file is not shared
 
 
 class SharedFolder:
-    """One folder and its other side."""
+    """Synchronises one folder of JSON documents with a peer."""
 
     def __init__(
         self,
@@ -53,7 +53,7 @@ class SharedFolder:
         run_in_thread: RunInThread,
         now_ms: Callable[[], int],
     ) -> None:
-        """`known`: by name, what the files had when this side looked last, as `known` had it before."""
+        """Create the folder. `known` is the saved content of each file at the last scan, by name."""
         self.directory: Final = directory
         self.side: Final = side
         self.known: Final = dict(known)
@@ -64,26 +64,32 @@ class SharedFolder:
         self._heard: list[News] = []
         self._undecided: dict[str, Settled] = {}
         self._versions: Final = UndecidedFiles(directory, filesystem)
-        self._is_settled = False  # nothing was said since the files had what they are to have
+        self._is_settled = False  # the files match the replica, and nothing has changed since
         self.use(rule)
 
     def use(self, rule: BothChanged) -> None:
-        """It applies from now on."""
+        """Set the conflict policy."""
         self.rule = rule
         self.side.use({PART: rule}, self._now_ms())
         self._is_settled = False
 
-    def hear(self, said: News | DesiredChange) -> None:
-        """To be merged by the next `look`, after what somebody changed here before. Raises `WrongMessage`."""
-        if not isinstance(said, News):
-            raise WrongMessage("found desired, expected documents: see shadow.md for the whole message")
-        self._heard.append(said)
+    def hear(self, message: News | DesiredChange) -> None:
+        """Queue a message from the peer.
+
+        The next `look` merges it after any local edits. Raises `WrongMessage`.
+        """
+        if not isinstance(message, News):
+            raise WrongMessage("found desired, expected documents: see shadow.md for the message format")
+        self._heard.append(message)
 
     def discard(self) -> None:
-        """Nothing is wanted here: documents are what they are."""
+        """Do nothing: documents have no desired state to discard."""
 
     def choose(self, name: str, version: str) -> str:
-        """Decide for one of several versions, `gw-1` or `cloud`. Why not; empty where it is done."""
+        """Resolve a conflict in favour of `version`, such as `gw-1` or `cloud`.
+
+        Return the error, or "" on success.
+        """
         choice = chosen(self._undecided.get(name), version, f"{self.directory.name}/{name}")
         if isinstance(choice, str):
             return choice
@@ -92,61 +98,68 @@ class SharedFolder:
         return ""
 
     def choices(self, name: str) -> tuple[str, ...]:
-        """Among which versions somebody must choose."""
-        found = self._undecided.get(name)
-        return () if found is None else tuple(names_of(found.choices))
+        """Return the names of the conflicting versions of a document."""
+        conflict = self._undecided.get(name)
+        return () if conflict is None else tuple(names_of(conflict.choices))
 
     @property
     def faults(self) -> dict[str, str]:
-        """By name, why files are not shared, or not the same everywhere."""
+        """The reason why each file is not shared or is in conflict, by name."""
         undecided = {
-            name: question(found, f"{self.directory.name}/{name}", self._versions.directory.name)
-            for name, found in self._undecided.items()
+            name: question(conflict, f"{self.directory.name}/{name}", self._versions.directory.name)
+            for name, conflict in self._undecided.items()
         }
         return undecided | {name: file.fault for name, file in self._files.items() if file.fault}
 
     async def look(self) -> bool:
-        """Take over changes of the files, then those of the other side. Whether anything changed.
+        """Merge local edits and then the peer's changes, and update the files.
+
+        Return whether anything changed.
 
         Raises `StorageError`.
         """
-        found: dict[str, _File] = {}
-        await self._run_in_thread(lambda: found.update(self._scan()))
+        scanned: dict[str, _File] = {}
+        await self._run_in_thread(lambda: scanned.update(self._scan()))
         before = self.faults
-        is_changed = self._take(found)
-        heard, self._heard = self._heard, []
-        for news in heard:
-            is_changed |= bool(self.side.hear(news))
+        is_changed = self._take(scanned)
+        received, self._heard = self._heard, []
+        for update in received:
+            is_changed |= bool(self.side.hear(update))
         if is_changed or not self._is_settled:
-            self._is_settled = True  # unless somebody says something meanwhile
-            wanted = self._wanted()
-            if wanted != self.known:
-                await self._run_in_thread(lambda: self._write(wanted))
+            self._is_settled = True  # reset if something changes during the awaits below
+            target = self._wanted()
+            if target != self.known:
+                await self._run_in_thread(lambda: self._write(target))
                 is_changed = True
             await self._run_in_thread(lambda: self._versions.write(self._undecided, SUFFIX, _as_text))
-            self._is_settled &= wanted == self.known
+            self._is_settled &= target == self.known
         return self._tell_faults(before) or is_changed
 
     def _wanted(self) -> dict[str, Any]:
-        """What the files are to have, by name; as they are while nobody has decided."""
-        settled = {name: one for name, one in read_all(self.side.replica, PART, self.rule) if is_name(name)}
-        self._undecided = {name: one for name, one in settled.items() if one.choices}
-        wanted = {name: one.value for name, one in settled.items() if not one.choices}
-        for name, value in self.known.items():
-            if name in self._undecided or (name in wanted and is_alike(value, wanted[name], self.rule)):
-                wanted[name] = value
-        return wanted
+        """Return the content that each file should have, by name.
 
-    def _take(self, found: dict[str, _File]) -> bool:
-        """Changes of the files since the last look."""
-        self._files = found
+        A file in conflict keeps its current content.
+        """
+        resolved = {
+            name: entry for name, entry in read_all(self.side.replica, PART, self.rule) if is_name(name)
+        }
+        self._undecided = {name: entry for name, entry in resolved.items() if entry.choices}
+        target = {name: entry.value for name, entry in resolved.items() if not entry.choices}
+        for name, value in self.known.items():
+            if name in self._undecided or (name in target and is_alike(value, target[name], self.rule)):
+                target[name] = value
+        return target
+
+    def _take(self, scanned: dict[str, _File]) -> bool:
+        """Record the local edits since the last scan in the replica. Return whether there were any."""
+        self._files = scanned
         now_ms, is_changed = self._now_ms(), False
-        there = {name: file.value for name, file in found.items() if not file.fault}
-        changed = {name: new for name, new in there.items() if self.known.get(name, msgspec.UNSET) != new}
-        for name, value in {**changed, **{name: None for name in self.known if name not in found}}.items():
+        contents = {name: file.value for name, file in scanned.items() if not file.fault}
+        changed = {name: new for name, new in contents.items() if self.known.get(name, msgspec.UNSET) != new}
+        for name, value in {**changed, **{name: None for name in self.known if name not in scanned}}.items():
             decides = (
                 name not in self._undecided
-            )  # whoever goes on with a file has not seen the other version
+            )  # an edit to a file in conflict does not resolve it: the editor has not seen the other version
             write(self.side.replica, f"{PART}/{name}", value, self.rule, now_ms, decides=decides)
             self.known[name] = value
             is_changed = True
@@ -155,25 +168,26 @@ class SharedFolder:
         return is_changed
 
     def _tell_faults(self, before: Mapping[str, str]) -> bool:
-        faults = self.faults
-        if faults == before:
+        errors = self.faults
+        if errors == before:
             return False
-        gone = [f"delta/{name}" for name in before if name not in faults]
-        told = {f"delta/{name}": why for name, why in faults.items()}
-        self.side.replica.write(told, self._now_ms(), removed=gone)
+        cleared = [f"delta/{name}" for name in before if name not in errors]
+        deltas = {f"delta/{name}": reason for name, reason in errors.items()}
+        self.side.replica.write(deltas, self._now_ms(), removed=cleared)
         return True
 
-    # On disk
+    # File access
 
     def _scan(self) -> dict[str, _File]:
-        """Every file; those that did not change are not read again."""
+        """Return the state of every file, by name. Unchanged files are not read again."""
         try:
             self._filesystem.make_directory(self.directory)
             paths = sorted([path for path in self.directory.iterdir() if path.suffix.lower() == SUFFIX])
-            paths = [path for path in paths if not path.name.startswith(".")]  # of editors, and half copied
+            # skip temporary files of editors and copy tools
+            paths = [path for path in paths if not path.name.startswith(".")]
             return {path.stem: self._read(path) for path in paths[:FILES_MAX]}
         except OSError as error:
-            raise StorageError(f"{self.directory}: cannot be read: {error.strerror or error}") from error
+            raise StorageError(f"cannot read {self.directory}: {error.strerror or error}") from error
 
     def _read(self, path: Path) -> _File:
         stamp = _stamp(path)
@@ -181,25 +195,25 @@ class SharedFolder:
         if before is not None and before.stamp == stamp:
             return before
         if path.suffix != SUFFIX:
-            return _File(stamp, fault=f"found {path.suffix} at the end of its name, expected {SUFFIX}")
+            return _File(stamp, fault=f"found the extension {path.suffix}, expected {SUFFIX}")
         if not is_name(path.stem) or len(path.stem) > PATH_CHARACTERS_MAX // 2:
-            return _File(stamp, fault="its name has characters that cannot be in a path")
+            return _File(stamp, fault="the file name contains characters that are not allowed in a path")
         if stamp[1] > FILE_BYTES_MAX:
             return _File(stamp, fault=f"found {stamp[1]} bytes, expected at most {FILE_BYTES_MAX}")
         try:
             value = parse_json(path.read_bytes().removeprefix(b"\xef\xbb\xbf"))
-        except Refused as refused:
-            return _File(stamp, fault=str(refused))
+        except Refused as error:
+            return _File(stamp, fault=str(error))
         return (
             _File(stamp, value) if value is not None else _File(stamp, fault="found null, expected a value")
         )
 
-    def _write(self, wanted: Mapping[str, Any]) -> None:
-        """Give files what the other side changed, unless somebody changed them since they were looked at."""
+    def _write(self, target: Mapping[str, Any]) -> None:
+        """Write the peer's changes to the files, except those that were edited since the last scan."""
         try:
-            for name in {**self.known, **wanted}:
+            for name in {**self.known, **target}:
                 path = self.directory / f"{name}{SUFFIX}"
-                value = wanted.get(name)
+                value = target.get(name)
                 file = self._files.get(name)
                 is_as_read = _stamp(path) == (file.stamp if file is not None else _NONE)
                 if not is_as_read or value == self.known.get(name) or (file is not None and file.fault):
@@ -212,9 +226,9 @@ class SharedFolder:
                     text = _as_text(_in_order(value, None if file is None else file.value))
                     replace_file(self._filesystem, path, text)
                     self.known[name] = value
-                    self._files[name] = _File(_NONE, value)  # read once more: somebody may be quick
+                    self._files[name] = _File(_NONE, value)  # read it again, in case it is edited right away
         except OSError as error:
-            raise StorageError(f"{self.directory}: cannot be written: {error.strerror or error}") from error
+            raise StorageError(f"cannot write {self.directory}: {error.strerror or error}") from error
 
 
 _NONE: Final = (0, -1, 0)
@@ -225,7 +239,7 @@ def _as_text(value: Any) -> bytes:
 
 
 def _in_order(value: Any, before: Any) -> Any:
-    """Fields stay where they were in the file; new ones come last."""
+    """Return `value` with its fields in the same order as in `before`, and new fields last."""
     if not (isinstance(value, dict) and isinstance(before, dict)):
         return value
     return {name: _in_order(value[name], before.get(name)) for name in (*before, *value) if name in value}
@@ -233,7 +247,7 @@ def _in_order(value: Any, before: Any) -> Any:
 
 def _stamp(path: Path) -> tuple[int, int, int]:
     try:
-        found = path.stat()
+        stat = path.stat()
     except FileNotFoundError:
         return _NONE
-    return found.st_mtime_ns, found.st_size, found.st_ino
+    return stat.st_mtime_ns, stat.st_size, stat.st_ino

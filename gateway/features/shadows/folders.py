@@ -1,4 +1,4 @@
-"""All folders with shared documents: looked at each second, and when the other side said something."""
+"""Polls all shared folders every second, and whenever a message arrives from a peer."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("gateway.sync")
 
-HOME: Final = "shared"  # in the state directory
-CONFIGURATION: Final = "configuration"  # the name of its folder there
+HOME: Final = "shared"  # parent of the shared folders, in the state directory
+CONFIGURATION: Final = "configuration"  # name of the shared folder for the configuration
 
 
 class SharedFolders:
-    """One task looks at them, one after the other."""
+    """All shared folders. One task at a time polls them in sequence."""
 
     def __init__(
         self,
@@ -46,7 +46,11 @@ class SharedFolders:
         check: Callable[[Mapping[str, str]], Awaitable[Sequence[str]]],
         kinds: Kinds,
     ) -> None:
-        """`tell` and `save`: see `DeviceShadows`. `check(files)`: its errors with these."""
+        """Create an empty set of folders.
+
+        For `tell` and `save`, see `DeviceShadows`. `check(files)` returns the errors that the configuration
+        would have with those files.
+        """
         self._configuration: Final = configuration
         self._check: Final = check
         self._kinds: Final = kinds
@@ -68,29 +72,33 @@ class SharedFolders:
         side_of: Callable[[ShadowTopic], OtherSide],
         known_of: Callable[[ShadowTopic], Mapping[str, Any]],
     ) -> None:
-        """Share these from now on. `known_of(place)`: what its files had when they were looked at last."""
+        """Set the folders to share.
+
+        `known_of(topic)` returns the content of a folder's files at the last scan.
+        """
         before, self._folders = self._folders, {}
-        for one in planned:
-            place = ShadowTopic(one.uplink, one.topic)
-            folder = before.get(place)
-            if folder is None or folder.directory.name != one.name:
-                folder = self._made(one, side_of(place), known_of(place))
-            elif folder.rule != one.both_changed:
-                folder.use(one.both_changed)
-            self._folders[place] = folder
+        for plan in planned:
+            topic = ShadowTopic(plan.uplink, plan.topic)
+            folder = before.get(topic)
+            if folder is None or folder.directory.name != plan.name:
+                folder = self._made(plan, side_of(topic), known_of(topic))
+            elif folder.rule != plan.both_changed:
+                folder.use(plan.both_changed)
+            self._folders[topic] = folder
 
     def _made(
-        self, one: PlannedFolder, side: OtherSide, known: Mapping[str, Any]
+        self, plan: PlannedFolder, side: OtherSide, last_contents: Mapping[str, Any]
     ) -> SharedFolder | SharedConfiguration:
-        directory = self._home / one.name
-        if one.name == CONFIGURATION:
-            from gateway.features.shadows.configuration import SharedConfiguration  # for sites that share it
+        directory = self._home / plan.name
+        if plan.name == CONFIGURATION:
+            # imported only if a site shares its configuration
+            from gateway.features.shadows.configuration import SharedConfiguration
 
             return SharedConfiguration(
                 self._configuration,
                 directory,
                 side,
-                one.both_changed,
+                plan.both_changed,
                 check=self._check,
                 kinds=self._kinds,
                 filesystem=self._filesystem,
@@ -100,91 +108,99 @@ class SharedFolders:
         return SharedFolder(
             directory,
             side,
-            one.both_changed,
-            known=known,
+            plan.both_changed,
+            known=last_contents,
             filesystem=self._filesystem,
             run_in_thread=self._run_in_thread,
             now_ms=self._now_ms,
         )
 
     def views(self) -> Iterator[ShadowView]:
-        """Files that are not as wanted, or not shared."""
-        for place, one in self._folders.items():
-            for name, why in one.faults.items():
+        """Yield a view of each file that is not shared, is in conflict or differs from its
+        desired content.
+        """
+        for topic, shared in self._folders.items():
+            for name, reason in shared.faults.items():
                 yield ShadowView(
-                    name=f"{one.directory.name}/{name}",
-                    delta=why,
-                    choices=one.choices(name),
-                    uplink=place.uplink,
-                    topic=place.topic,
+                    name=f"{shared.directory.name}/{name}",
+                    delta=reason,
+                    choices=shared.choices(name),
+                    uplink=topic.uplink,
+                    topic=topic.topic,
                 )
 
     def discard(self, name: str) -> bool:
-        """Forget what is wanted of one of them. Whether there is one of this name."""
-        found = [one for one in self._folders.values() if one.directory.name == name]
-        for one in found:
-            one.discard()
-        return bool(found)
+        """Discard the desired state of the folder `name`. Return whether that folder exists."""
+        matches = [shared for shared in self._folders.values() if shared.directory.name == name]
+        for shared in matches:
+            shared.discard()
+        return bool(matches)
 
     def choose(self, name: str, version: str) -> str | None:
-        """Decide for a version of `recipes/steel`. Why not, empty where it is done; None: it is not here."""
+        """Resolve the conflict of a file such as `recipes/steel` in favour of `version`.
+
+        Return the error, "" on success, or None if there is no such folder.
+        """
         folder, _, file = name.partition("/")
-        for place, one in self._folders.items():
-            if file and one.directory.name == folder:
-                why_not = one.choose(file, version)
-                if not why_not:
+        for topic, shared in self._folders.items():
+            if file and shared.directory.name == folder:
+                error = shared.choose(file, version)
+                if not error:
                     self._save(True)
-                    self._tell(place, one.side)
+                    self._tell(topic, shared.side)
                     self._launch("shared documents", self.look())
-                return why_not
+                return error
         return None
 
-    def __contains__(self, place: ShadowTopic) -> bool:
-        return place in self._folders
+    def __contains__(self, topic: ShadowTopic) -> bool:
+        return topic in self._folders
 
     def sides(self) -> Mapping[ShadowTopic, OtherSide]:
-        """The other end of each."""
-        return {place: one.side for place, one in self._folders.items()}
+        """Return the peer state of each folder, by topic."""
+        return {topic: shared.side for topic, shared in self._folders.items()}
 
     def known(self) -> dict[ShadowTopic, dict[str, Any]]:
-        """To be kept: see `set`."""
-        return {place: dict(one.known) for place, one in self._folders.items()}
+        """Return the file contents at the last scan, by topic, to be saved and later passed to `set`."""
+        return {topic: dict(shared.known) for topic, shared in self._folders.items()}
 
     def faults(self) -> list[str]:
-        """Files that are not shared, and why."""
+        """Return a message for each file that has an error or a conflict."""
         return [
-            f"{one.directory.name}/{name}: {why}"
-            for one in self._folders.values()
-            for name, why in one.faults.items()
+            f"{shared.directory.name}/{name}: {reason}"
+            for shared in self._folders.values()
+            for name, reason in shared.faults.items()
         ]
 
-    def hear(self, place: ShadowTopic, said: News | DesiredChange, done: Callable[[], None]) -> None:
-        """What the other end says; `done()` once its files are written. Raises `WrongMessage`."""
-        self._folders[place].hear(said)
+    def hear(self, topic: ShadowTopic, message: News | DesiredChange, done: Callable[[], None]) -> None:
+        """Queue a message from the peer, and call `done()` once the files are written.
+
+        Raises `WrongMessage`.
+        """
+        self._folders[topic].hear(message)
         self._heard.append(done)
         self._launch("shared documents", self.look())
 
     def each_second(self) -> None:
-        """Look at them, unless that is going on."""
+        """Start polling the folders, unless a poll is in progress."""
         if self._folders and not self._turn.locked():
             self._launch("shared documents", self.look())
 
     async def look(self) -> None:
-        """Both ways, once."""
+        """Synchronise every folder once, in both directions."""
         async with self._turn:
-            heard, self._heard = self._heard, []
-            damage = ""
-            for place, folder in list(self._folders.items()):
+            callbacks, self._heard = self._heard, []
+            storage_error = ""
+            for topic, folder in list(self._folders.items()):
                 try:
                     if await folder.look():
                         self._save(True)
                 except StorageError as error:
-                    damage = str(error)
-                self._tell(place, folder.side)
-            if damage and damage != self.damage:
-                _log.error("documents are not shared", extra={"reason": damage})
-            self.damage = damage
-            for done in heard if not damage else ():
+                    storage_error = str(error)
+                self._tell(topic, folder.side)
+            if storage_error and storage_error != self.damage:
+                _log.error("cannot synchronise shared documents", extra={"reason": storage_error})
+            self.damage = storage_error
+            for done in callbacks if not storage_error else ():
                 done()
-            if damage:
-                self._heard = [*heard, *self._heard]
+            if storage_error:
+                self._heard = [*callbacks, *self._heard]

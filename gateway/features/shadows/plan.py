@@ -1,4 +1,4 @@
-"""From the configuration to the shadows of devices."""
+"""Compiles the `sync` section into a plan of device shadows and shared folders."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ STREAM = "sync"
 
 
 class PlannedShadow(msgspec.Struct, frozen=True, kw_only=True):
-    """What one device shares over one topic."""
+    """The tags of one device that are shared on one topic."""
 
     uplink: str
     topic: str
@@ -30,7 +30,7 @@ class PlannedShadow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PlannedFolder(msgspec.Struct, frozen=True, kw_only=True):
-    """Documents that are shared over one topic."""
+    """A folder of documents that is shared on one topic."""
 
     uplink: str
     topic: str
@@ -39,18 +39,18 @@ class PlannedFolder(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SyncPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything that a configuration says of `sync`."""
+    """The compiled plan of the `sync` service."""
 
     gateway: str
     shadows: tuple[PlannedShadow, ...]
-    led: frozenset[tuple[str, str]]  # uplink and topic of those that only the leader of a cluster tells
+    led: frozenset[tuple[str, str]]  # (uplink, topic) of the shadows that only the cluster leader sends
     folders: tuple[PlannedFolder, ...]
     stream: Stream
 
 
 def compile_sync(site: Site, layouts: Iterable[Layout]) -> SyncPlan:
-    """The shadows, and what to be told of."""
-    places = LayoutIndex(layouts)
+    """Return the plan of shadows and folders, with the stream of values that the service subscribes to."""
+    index = LayoutIndex(layouts)
     columns: dict[Layout, set[int]] = {}
     shadows: list[PlannedShadow] = []
     folders: list[PlannedFolder] = []
@@ -60,30 +60,30 @@ def compile_sync(site: Site, layouts: Iterable[Layout]) -> SyncPlan:
             folders.append(PlannedFolder(uplink=spec.uplink, topic=spec.topic, name=name, both_changed=rule))
             continue
         tags: dict[str, SyncedTag] = {}
-        for one in spec.points:
-            place = places.named(one.point.name)
-            if place is None:  # its device does not run
+        for synced in spec.points:
+            position = index.named(synced.point.name)
+            if position is None:  # the tag's device is not running
                 continue
-            layout, column = place
+            layout, column = position
             columns.setdefault(layout, set()).add(column)
-            tags[one.point.tag] = SyncedTag(
+            tags[synced.point.tag] = SyncedTag(
                 point=layout.points[column],
-                both_changed=one.model.both_changed,
-                within_ns=one.model.within_ns,
-                is_led=one.model.when == "leading",
+                both_changed=synced.model.both_changed,
+                within_ns=synced.model.within_ns,
+                is_led=synced.model.when == "leading",
             )
         shadows.append(PlannedShadow(uplink=spec.uplink, topic=spec.topic, device=spec.device, tags=tags))
     led = [
-        (one.uplink, one.topic)
-        for one in shadows_of(site)
-        if any(point.model.when == "leading" for point in one.points)
-        or (one.documents is not None and one.documents.when == "leading")
+        (shadow.uplink, shadow.topic)
+        for shadow in shadows_of(site)
+        if any(point.model.when == "leading" for point in shadow.points)
+        or (shadow.documents is not None and shadow.documents.when == "leading")
     ]
     stream = Stream(
         name=STREAM,
         policy=ReportPolicy(),
         lane=None,
-        columns={layout: tuple(sorted(own)) for layout, own in columns.items()},
+        columns={layout: tuple(sorted(indices)) for layout, indices in columns.items()},
     )
     return SyncPlan(
         gateway=site.name, shadows=tuple(shadows), folders=tuple(folders), led=frozenset(led), stream=stream

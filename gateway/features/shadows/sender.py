@@ -1,4 +1,4 @@
-"""Sends what the other ends of an uplink do not know yet: the newest of each shadow, never a queue."""
+"""Sends shadow updates to the peers of an uplink. Changes are not queued: only the latest state is sent."""
 
 from __future__ import annotations
 
@@ -14,22 +14,25 @@ from gateway.features.shadows.other_side import OtherSide
 
 _log = logging.getLogger("gateway.sync")
 
-AT_ONCE_MAX: Final = 16  # messages of one uplink that are not acknowledged
+AT_ONCE_MAX: Final = 16  # maximum number of unacknowledged messages per uplink
 Publish: TypeAlias = Callable[[str, bytes, bytes], Awaitable[str | None]]
-"""(uplink, topic, payload) → why the broker refuses it for good; raises `LinkError` while there is none."""
+"""Publishes (uplink, topic, payload). Returns the reason if the broker rejects the message permanently.
+
+Raises `LinkError` while the uplink is disconnected.
+"""
 
 
 class ShadowSender:
-    """Of one uplink. A slow line gets fewer messages, each with more in it."""
+    """Sends the shadow updates of one uplink. A slow network link gets fewer but larger messages."""
 
     def __init__(self, uplink: str, *, publish: Publish, launch: Launch) -> None:
         self.uplink: Final = uplink
-        self.refusal = ""  # why the broker refuses its last message
+        self.refusal = ""  # why the broker rejected the last message
         self.messages = 0
         self.bytes = 0
         self._publish: Final = publish
         self._launch: Final = launch
-        self._due: dict[str, OtherSide] = {}  # by topic
+        self._due: dict[str, OtherSide] = {}  # peers with unsent changes, by topic
         self._is_running = False
         self._connection = 0
 
@@ -39,13 +42,15 @@ class ShadowSender:
         return len(self._due) + self._is_running if self._connection else 0
 
     def watch(self, connection: int) -> bool:
-        """`connection`: its number, 0 while there is none. Whether it is a new one."""
+        """Record the current connection number (0 if disconnected), and return whether the
+        connection is new.
+        """
         is_new = connection != self._connection and connection > 0
         self._connection = connection
         return is_new
 
     def send(self, topic: str, side: OtherSide) -> None:
-        """Tell the other end of a topic what it does not know, as soon as that is possible."""
+        """Send the peer on `topic` the changes that it lacks, as soon as possible."""
         self._due[topic] = side
         if self._connection and not self._is_running:
             self._is_running = True
@@ -54,32 +59,32 @@ class ShadowSender:
     async def _run(self) -> None:
         try:
             while self._due and self._connection:
-                some = list(self._due.items())[:AT_ONCE_MAX]
-                for topic, _ in some:
+                batch = list(self._due.items())[:AT_ONCE_MAX]
+                for topic, _ in batch:
                     del self._due[topic]
-                await asyncio.gather(*[self._tell(topic, side) for topic, side in some])
+                await asyncio.gather(*[self._tell(topic, side) for topic, side in batch])
         finally:
             self._is_running = False
 
     async def _tell(self, topic: str, side: OtherSide) -> None:
-        news = side.next_news()
-        if news is None:
+        update = side.next_news()
+        if update is None:
             return
-        payload = encode_news(news)
+        payload = encode_news(update)
         try:
-            refusal = await self._publish(self.uplink, topic.encode(), payload)
+            rejection = await self._publish(self.uplink, topic.encode(), payload)
         except LinkError:
-            self._connection = 0  # the next one begins with a greeting
+            self._connection = 0  # the next connection starts with a handshake
             self._due.setdefault(topic, side)
             return
         self.messages += 1
         self.bytes += len(payload)
-        if refusal is None:
-            side.sent(news)
-            self._due.setdefault(topic, side)  # until there is nothing more
-        elif refusal != self.refusal:
+        if rejection is None:
+            side.sent(update)
+            self._due.setdefault(topic, side)  # repeat until there is nothing left to send
+        elif rejection != self.refusal:
             _log.error(
-                "the broker refuses a shadow",
-                extra={"uplink": self.uplink, "topic": topic, "reason": refusal},
+                "broker rejected a shadow message",
+                extra={"uplink": self.uplink, "topic": topic, "reason": rejection},
             )
-        self.refusal = refusal or ""
+        self.refusal = rejection or ""

@@ -1,4 +1,4 @@
-"""The service `sync`: shadows of devices with the hub, commands, uplinks, the disk and people around them."""
+"""The `sync` service, which connects device shadows to the hub, commands, uplinks, the disk and the API."""
 
 from __future__ import annotations
 
@@ -48,14 +48,14 @@ from gateway.pipeline.plan.kinds import kinds as installed_kinds
 
 _log = logging.getLogger("gateway.sync")
 
-SAVE_NS_MIN: Final = 60_000_000_000  # between two times that only what devices show is saved
-PATHS_MAX: Final = 10_000  # of one shadow
-LOGGED_MAX: Final = 100  # reasons that are remembered, so that the log has each once
+SAVE_NS_MIN: Final = 60_000_000_000  # minimum interval between saves if only reported values have changed
+PATHS_MAX: Final = 10_000  # maximum number of paths in one shadow
+LOGGED_MAX: Final = 100  # number of error messages remembered so that each is logged only once
 PATHS: Final = Bound(
     noun="shadow_paths",
     unit="paths",
-    what="paths of the largest shadow",
-    beyond="a message with further ones is refused",
+    what="paths in the largest shadow",
+    beyond="a message that adds more paths is rejected",
     lost="refused",
     lost_unit="messages",
 )
@@ -67,10 +67,10 @@ _TASKS: Final = (
 
 
 class SyncCounts(msgspec.Struct, frozen=True, kw_only=True):
-    """For `/v1/status`."""
+    """The counters of the `sync` service in `/v1/status`."""
 
     shadows: int
-    differing: int  # tags whose devices do not show what is wanted
+    differing: int  # tags whose reported value differs from the desired one
     told_messages_total: int
     told_bytes_total: int
     unusable_messages_total: int
@@ -78,7 +78,10 @@ class SyncCounts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SyncService(FlowService[SyncPlan]):
-    """Implements `CommandListener`, `ReceivesMessages` and `StepDetails`."""
+    """Synchronises shadows and shared folders.
+
+    Implements `CommandListener`, `ReceivesMessages` and `StepDetails`.
+    """
 
     def __init__(
         self,
@@ -98,11 +101,13 @@ class SyncService(FlowService[SyncPlan]):
         check: Callable[[Mapping[str, str]], Awaitable[Sequence[str]]],
         kinds: Kinds = NO_PLUGINS,
     ) -> None:
-        """`connection(uplink)`: the number of its connection, 0 while there is none.
+        """Create the service and load the saved shadows.
 
-        `leads()`: whether this gateway leads its cluster. `cluster()`: the store; None while there is none.
-        `configuration`: its directory. `check(files)`: its errors with these files.
-        `kinds`: the drivers and uplinks, whose models declare secrets.
+        `connection(uplink)` returns the uplink's connection number, or 0 while it is disconnected. `leads()`
+        returns whether this gateway is the cluster leader. `cluster()` returns the cluster's store, or None.
+        `configuration` is the configuration directory, and `check(files)` returns the errors that the
+        configuration would have with those files. `kinds` holds the drivers and uplinks, whose models declare
+        secrets.
         """
         self._leads: Final = leads
         self._is_leading = self._is_asking = False
@@ -115,7 +120,7 @@ class SyncService(FlowService[SyncPlan]):
         self._run_in_thread: Final = run_in_thread
         self._launch: Final = launch
         self._storage: Final = ShadowStorage(filesystem, state)
-        self._lost = ""  # what could not be read at the start
+        self._lost = ""  # the error if the saved shadows could not be read at startup
         self._damage = ""
         self._saved = self._read()
         self._senders: dict[str, ShadowSender] = {}
@@ -148,34 +153,36 @@ class SyncService(FlowService[SyncPlan]):
         self._to_acknowledge: list[Callable[[], None]] = []
         self._is_saving = False
         self._is_saved = True
-        self._save_ns = 0  # not before, if only what devices show has changed
+        self._save_ns = 0  # earliest time of the next save if only reported values have changed
         self._gateway = ""
         self._unusable = 0
-        self._refused = 0  # of them, for want of room
+        self._refused = 0  # invalid messages that were rejected for exceeding `PATHS_MAX`
         self._last_unusable = ""
-        self._logged: Final[set[str]] = set()  # what the log has of them
+        self._logged: Final[set[str]] = set()  # errors of invalid messages that have already been logged
 
     def _read(self) -> SavedShadows:
         try:
             return self._storage.read()
         except StorageError as error:
-            self._lost = f"{error}: what was wanted before and not written yet is not known"
-            _log.error("shadows begin anew", extra={"reason": str(error)})
+            self._lost = f"{error}: desired values that were not yet written are lost"
+            _log.error("cannot read saved shadows, starting with empty ones", extra={"reason": str(error)})
             return SavedShadows()
 
     def _now_ms(self) -> int:
         return self._clock.wall_ns() // 1_000_000
 
-    # As a service
+    # Service life cycle
 
     def connect(self, section: SyncPlan) -> Iterable[Subscription]:
-        """As `FlowService.connect`."""
+        """Apply the plan and return the subscription to the shared tags. See `FlowService.connect`."""
         self._gateway = section.gateway
-        uplinks = [one.uplink for one in section.shadows] + [one.uplink for one in section.folders]
+        uplinks = [planned.uplink for planned in section.shadows] + [
+            planned.uplink for planned in section.folders
+        ]
         self._led = section.led
         if CLUSTER in uplinks:
-            topics = [one.topic for one in section.shadows if one.uplink == CLUSTER]
-            topics += [one.topic for one in section.folders if one.uplink == CLUSTER]
+            topics = [planned.topic for planned in section.shadows if planned.uplink == CLUSTER]
+            topics += [planned.topic for planned in section.folders if planned.uplink == CLUSTER]
             self._exchange().use(topics)
         for uplink in uplinks:
             if uplink not in self._senders and uplink != CLUSTER:
@@ -194,36 +201,39 @@ class SyncService(FlowService[SyncPlan]):
             )
         return self._cluster
 
-    def _side(self, place: ShadowTopic) -> OtherSide:
-        saved = self._saved.sides.pop(_key(place), None)
+    def _side(self, shadow_topic: ShadowTopic) -> OtherSide:
+        saved = self._saved.sides.pop(_key(shadow_topic), None)
         return OtherSide(saved or SavedSide(State(site=self._new_site())), new_site=self._new_site)
 
     def _new_site(self) -> str:
-        """Gateways have a / in their names here, and another name with each new disk."""
+        """Return a fresh site name.
+
+        The / marks it as a gateway, and the random suffix changes with each new disk.
+        """
         return f"{self._gateway}/{secrets.token_hex(3)}"
 
-    async def start(self, section: SyncPlan) -> None:  # noqa: ARG002 - it is connected
-        """From now on shadows are told, and wanted values written."""
+    async def start(self, section: SyncPlan) -> None:  # noqa: ARG002 - see `connect`
+        """Start sending shadows and writing desired values."""
         self._is_open = True
         self._devices.open()
-        await self._save()  # marked as incomplete from here on
+        await self._save()  # marks the saved state as incomplete until `stop`
 
     async def reload(self, section: SyncPlan) -> bool:
-        """As `start`."""
+        """Apply a new plan, in the same way as `start`."""
         await self.start(section)
         return True
 
     async def stop(self) -> None:
-        """Write nothing more, and save what is known."""
+        """Stop writing desired values, and save the shadows."""
         self._is_open = False
         self._devices.close()
         try:
             await self._run_in_thread(partial(self._storage.save, self._to_save(is_complete=True)))
         except StorageError as error:
-            _log.error("shadows are not saved", extra={"reason": str(error)})
+            _log.error("cannot save shadows", extra={"reason": str(error)})
 
     def each_second(self) -> None:
-        """What depends on time alone."""
+        """Run the periodic work: check leadership and connections, poll the folders, and save if due."""
         if not self._is_open:
             return
         if self._cluster is not None:
@@ -233,91 +243,95 @@ class SyncService(FlowService[SyncPlan]):
             self._launch("who leads", self._look_who_leads())
         for uplink, sender in self._senders.items():
             if sender.watch(self._connection(uplink)):
-                for place, side in self._sides().items():
-                    if place.uplink == uplink:
+                for shadow_topic, side in self._sides().items():
+                    if shadow_topic.uplink == uplink:
                         side.connected()
-                        self._tell(place, side)
+                        self._tell(shadow_topic, side)
         self._devices.each_second()
         self._folders.each_second()
         is_due = self._clock.monotonic_ns() >= self._save_ns
         if self._to_acknowledge or (is_due and not self._is_saved):
             self._save_soon()
 
-    # What the other ends say, and hear
+    # Messages to and from peers
 
     def _sides(self) -> Mapping[ShadowTopic, OtherSide]:
         return {**self._devices.sides(), **self._folders.sides()}
 
     async def _look_who_leads(self) -> None:
-        """Whoever begins to lead greets the other ends."""
+        """Check whether this gateway is the cluster leader, and send handshakes to the peers if it has just
+        become so.
+        """
         try:
             before, self._is_leading = self._is_leading, await self._leads()
         finally:
             self._is_asking = False
-        for place, side in self._sides().items() if self._is_leading and not before else ():
-            if (place.uplink, place.topic) in self._led:
+        for shadow_topic, side in self._sides().items() if self._is_leading and not before else ():
+            if (shadow_topic.uplink, shadow_topic.topic) in self._led:
                 side.connected()
-                self._tell(place, side)
+                self._tell(shadow_topic, side)
 
-    def _of_cluster(self, topic: str, news: News) -> None:
-        place = ShadowTopic(CLUSTER, topic)
-        if place in self._folders:
-            self._folders.hear(place, news, lambda: None)
-        elif place in self._sides():
-            self._devices.hear(place, news, Arrival())
+    def _of_cluster(self, topic: str, update: News) -> None:
+        shadow_topic = ShadowTopic(CLUSTER, topic)
+        if shadow_topic in self._folders:
+            self._folders.hear(shadow_topic, update, lambda: None)
+        elif shadow_topic in self._sides():
+            self._devices.hear(shadow_topic, update, Arrival())
 
-    def _tell(self, place: ShadowTopic, side: OtherSide) -> None:
-        if place.uplink == CLUSTER:
-            self._exchange().send(place.topic, side)
-        elif self._is_leading or (place.uplink, place.topic) not in self._led:
-            self._senders[place.uplink].send(place.topic, side)
+    def _tell(self, shadow_topic: ShadowTopic, side: OtherSide) -> None:
+        if shadow_topic.uplink == CLUSTER:
+            self._exchange().send(shadow_topic.topic, side)
+        elif self._is_leading or (shadow_topic.uplink, shadow_topic.topic) not in self._led:
+            self._senders[shadow_topic.uplink].send(shadow_topic.topic, side)
 
     def hear(self, message: CommandMessage) -> None:
-        """As `ReceivesMessages.hear`."""
-        place = ShadowTopic(message.uplink, message.topic.removesuffix("/set"))
-        side = self._sides().get(place)
+        """Handle a message on a shadow's `/set` topic. See `ReceivesMessages.hear`."""
+        shadow_topic = ShadowTopic(message.uplink, message.topic.removesuffix("/set"))
+        side = self._sides().get(shadow_topic)
         try:
             if message.skipped_bytes:
-                found = f"found {message.skipped_bytes} bytes"
-                raise WrongMessage(f"{found}, which is too long: send it in parts")
-            said = decode(message.payload)
+                size_text = f"found {message.skipped_bytes} bytes"
+                raise WrongMessage(f"{size_text}, which is too long: send it in parts")
+            decoded = decode(message.payload)
             if side is not None:
-                self._check_room(side, said)
-                if place in self._folders:
-                    self._folders.hear(place, said, lambda: self._heard(message))
+                self._check_room(side, decoded)
+                if shadow_topic in self._folders:
+                    self._folders.hear(shadow_topic, decoded, lambda: self._heard(message))
                     return
-                self._devices.hear(place, said, message.arrival)
-        except WrongMessage as wrong:
-            self._tell_unusable(message.topic, str(wrong))
+                self._devices.hear(shadow_topic, decoded, message.arrival)
+        except WrongMessage as error:
+            self._tell_unusable(message.topic, str(error))
             message.acknowledge()
             return
         self._heard(message)
 
     def _heard(self, message: CommandMessage) -> None:
-        """Acknowledge it once it is on disk."""
+        """Acknowledge a message once its changes are saved to disk."""
         self._to_acknowledge.append(message.acknowledge)
         self._save_soon()
 
-    def _check_room(self, side: OtherSide, said: News | DesiredChange) -> None:
-        new = {*said.values, *said.removed} if isinstance(said, DesiredChange) else set(said.paths)
+    def _check_room(self, side: OtherSide, message: News | DesiredChange) -> None:
+        new = (
+            {*message.values, *message.removed} if isinstance(message, DesiredChange) else set(message.paths)
+        )
         if len(side.replica) + len(new.difference(side.replica)) > PATHS_MAX:
             self._refused += 1
             raise WrongMessage(f"found more than {PATHS_MAX} paths in one shadow")
 
-    def _tell_unusable(self, topic: str, why: str) -> None:
+    def _tell_unusable(self, topic: str, reason: str) -> None:
         self._unusable += 1
-        self._last_unusable = said = f"{topic}: {why}"
-        if said not in self._logged:
+        self._last_unusable = text = f"{topic}: {reason}"
+        if text not in self._logged:
             if len(self._logged) >= LOGGED_MAX:
                 self._logged.clear()
-            self._logged.add(said)
-            _log.warning("a message for a shadow changes nothing", extra={"topic": topic, "reason": why})
+            self._logged.add(text)
+            _log.warning("invalid shadow message ignored", extra={"topic": topic, "reason": reason})
 
-    # On disk
+    # Persistence
 
     def _to_save(self, *, is_complete: bool = False) -> SavedShadows:
-        sides = {_key(place): side.saved() for place, side in self._sides().items()}
-        files = {_key(place): known for place, known in self._folders.known().items()}
+        sides = {_key(shadow_topic): side.saved() for shadow_topic, side in self._sides().items()}
+        files = {_key(shadow_topic): contents for shadow_topic, contents in self._folders.known().items()}
         return SavedShadows(sides, is_complete, files)
 
     def _to_be_saved(self, is_urgent: bool) -> None:  # noqa: FBT001 - as `DeviceShadows` says
@@ -331,7 +345,7 @@ class SyncService(FlowService[SyncPlan]):
             self._launch("save shadows", self._save())
 
     async def _save(self) -> None:
-        """Until all that was heard is on disk."""
+        """Save the shadows, and repeat until all received messages are on disk and acknowledged."""
         self._is_saving = True
         try:
             while True:
@@ -347,29 +361,32 @@ class SyncService(FlowService[SyncPlan]):
             self._to_acknowledge = [*acknowledged, *self._to_acknowledge]
             self._is_saved = False
             if not self._damage:
-                _log.error("shadows are not saved", extra={"reason": str(error)})
+                _log.error("cannot save shadows", extra={"reason": str(error)})
             self._damage = str(error)
         finally:
             self._is_saving = False
             self._save_ns = self._clock.monotonic_ns() + SAVE_NS_MIN
 
-    # What is said of it
+    # Status and metrics
 
     def detailed(self, tag: str, step: Step) -> Step:
-        """As `StepDetails.detailed`: add the desired value, and why the device does not show it."""
+        """Add the desired value to `step`, and why the device does not report it.
+
+        See `StepDetails.detailed`.
+        """
         view = next(iter(self._pages.views([tag])), None) if step.name == "shadow" else None
         if view is None or (view.desired is None and not view.delta):
             return step
-        wanted = " or ".join(map(text_of, view.choices or (view.desired,)))
+        desired = " or ".join(map(text_of, view.choices or (view.desired,)))
         delta = f", {view.delta}" if view.delta else ""
-        return msgspec.structs.replace(step, how=f"{step.how}: {wanted} is wanted{delta}")
+        return msgspec.structs.replace(step, how=f"{step.how}: desired value {desired}{delta}")
 
     def shadow_source(self) -> ShadowSource:
         """Return the source for the routes of `/v1/shadow`."""
         return self._pages
 
     def components(self) -> tuple[Component, ...]:
-        """Return the service with the messages that it has to send."""
+        """Describe the service as a component, with its number of unsent messages."""
         senders = self._senders
         service = Component(
             kind=ComponentKind.SERVICE,
@@ -383,59 +400,70 @@ class SyncService(FlowService[SyncPlan]):
         return (service,)
 
     def health(self) -> ServiceHealth:
-        """That values are read and sent does not depend on it."""
-        refusals = [f"{name}: {one.refusal}" for name, one in self._senders.items() if one.refusal]
+        """Return the service's errors as warnings, since reading and publishing values does not
+        depend on it.
+        """
+        rejections = [f"{name}: {sender.refusal}" for name, sender in self._senders.items() if sender.refusal]
         cluster = "" if self._cluster is None else self._cluster.trouble
-        faults = [self._lost, self._damage, cluster, self._folders.damage, *refusals, *self._folders.faults()]
-        return ServiceHealth(warnings=tuple(filter(None, faults)))
+        errors = [
+            self._lost,
+            self._damage,
+            cluster,
+            self._folders.damage,
+            *rejections,
+            *self._folders.faults(),
+        ]
+        return ServiceHealth(warnings=tuple(filter(None, errors)))
 
     def status(self) -> SyncCounts:
-        """How many there are."""
+        """Return the counts of shadows, differing tags and messages."""
         return SyncCounts(
             shadows=len(self._sides()),
-            differing=sum([one.differing for _, one in self._devices.shadows()]),
-            told_messages_total=sum([one.messages for one in self._senders.values()]),
-            told_bytes_total=sum([one.bytes for one in self._senders.values()]),
+            differing=sum([shadow.differing for _, shadow in self._devices.shadows()]),
+            told_messages_total=sum([sender.messages for sender in self._senders.values()]),
+            told_bytes_total=sum([sender.bytes for sender in self._senders.values()]),
             unusable_messages_total=self._unusable,
             last_unusable=self._last_unusable,
         )
 
     def summary(self) -> str:
-        """How many wait for somebody."""
+        """Return a status text with the number of desired values that are not written, or ""."""
         count = self.status().differing
-        return f"{count} wanted {'value' if count == 1 else 'values'} not written" if count else ""
+        return f"{count} desired {'value' if count == 1 else 'values'} not written" if count else ""
 
     def levels(self) -> Iterable[Level]:
-        """What is bounded here."""
-        most = max([len(one.replica) for one in self._sides().values()], default=0)
+        """Return the number of paths in the largest shadow, with its limit."""
+        most = max([len(side.replica) for side in self._sides().values()], default=0)
         return (PATHS.at(most, PATHS_MAX, self._refused),)
 
     def metrics(self) -> Iterable[Family]:
-        """What differs, and what was of no use."""
+        """Yield the metrics for differing tags and invalid messages."""
         counts = self.status()
         for name, text, kind, value in (
             (
                 "gateway_shadow_differing_tags",
-                "Tags that do not show what is wanted.",
+                "Tags whose reported value differs from the desired value.",
                 "gauge",
                 counts.differing,
             ),
             (
                 "gateway_shadow_unusable_messages_total",
-                "Messages for shadows that changed nothing: no JSON, or of a later version.",
+                "Shadow messages that were ignored, for example because they are not JSON or have a "
+                "newer format.",
                 "counter",
                 counts.unusable_messages_total,
             ),
         ):
-            yield Family(name=name, help=text, kind=kind, samples=(Sample(value),))  # type: ignore[arg-type]  # see above
+            # see above
+            yield Family(name=name, help=text, kind=kind, samples=(Sample(value),))  # type: ignore[arg-type]
 
 
-def _key(place: ShadowTopic) -> str:
-    return f"{place.uplink} {place.topic}"
+def _key(shadow_topic: ShadowTopic) -> str:
+    return f"{shadow_topic.uplink} {shadow_topic.topic}"
 
 
 def create(ports: Ports) -> SyncService:
-    """Create the service `sync`."""
+    """Create the `sync` service."""
     configuration, uplinks = ports.host(Configuration), ports.host(UplinkMessages)
 
     async def leads() -> bool:
@@ -467,7 +495,7 @@ def create(ports: Ports) -> SyncService:
 
 
 def topics(site: Site) -> Iterator[UplinkTopics]:
-    """Yield the topics on which the other ends of shadows send their changes."""
+    """Yield the topics on which the peers of shadows send their changes."""
     for uplink in site.uplinks:
         if shadows := [shadow for shadow in shadows_of(site) if shadow.uplink == uplink]:
             yield UplinkTopics(

@@ -1,4 +1,4 @@
-"""The shadow of one device: what is wanted, what is there, and what still differs and why. No I/O."""
+"""The shadow of one device: its desired and reported values, and why they differ. Does no I/O."""
 
 from __future__ import annotations
 
@@ -18,110 +18,130 @@ from gateway.pipeline.translate.command_value import Refused, value_from_json
 from gateway.pipeline.translate.faults import nearest
 from gateway.pipeline.translate.payload import honest, quality_text
 
-READ_ONLY: Final = "it is read-only: it has no write: in the configuration"
-ROUNDED: Final = 1e-4  # share by which a number may be off for having been stored in a register
+READ_ONLY: Final = "the tag is read-only: it has no `write` in the configuration"
+ROUNDED: Final = 1e-4  # relative tolerance for the rounding of a number that was stored in a register
 
 
 class SyncedTag(msgspec.Struct, frozen=True, kw_only=True):
-    """One tag of a shadow."""
+    """A tag in a shadow, with its synchronisation settings."""
 
     point: Point
     both_changed: BothChanged = "newest"
-    within_ns: int = 10_000_000_000  # how old a wanted value may be that is written by itself
-    is_led: bool = False  # only the leader of a cluster writes it
+    within_ns: int = 10_000_000_000  # maximum age of a desired value that is written automatically
+    is_led: bool = False  # only the cluster leader writes the tag
 
 
 class PendingDesired(msgspec.Struct, frozen=True):
-    """A value that is wanted, and that its device does not show."""
+    """A desired value that differs from the value that the device reports."""
 
     tag: str
-    value: Any  # as it was said, in JSON
-    at_ms: int  # when it was said
+    value: Any  # the value as received, in JSON form
+    at_ms: int  # when the value was set
     site: str
-    target: Value = None  # the same for the device
-    fault: str = ""  # why it can never be written
-    choices: tuple[Any, ...] = ()  # among which somebody must decide
+    target: Value = None  # the value converted to the tag's type
+    fault: str = ""  # why the value can never be written
+    choices: tuple[Any, ...] = ()  # conflicting values from which an operator must choose
 
 
 class Shadow:
-    """Paths are `desired/TAG`, `reported/TAG`, `quality/TAG` where it is not good, and `delta/TAG`: why."""
+    """The shadow of one device, stored in a replica.
+
+    Its paths are `desired/TAG`, `reported/TAG`, `quality/TAG` if the quality is not good, and `delta/TAG`
+    with the reason for a difference.
+    """
 
     def __init__(
         self, device: str, side: OtherSide, tags: Mapping[str, SyncedTag], *, is_sure: bool = True
     ) -> None:
-        """`is_sure`: this side knows all that it has told; not after a power cut."""
+        """Create the shadow.
+
+        `is_sure` is false if the replica may lack changes already sent, as after a power cut.
+        """
         self.device: Final = device
         self.side: Final = side
         self.tags = tags
         self.unsure = set[str]() if is_sure else set(tags)
         self._readings: dict[str, tuple[Value, Quality]] = {}
-        self._reasons: dict[str, str] = {}  # of what differs, by tag
-        self._touched: set[str] = set()  # tags of which there is something to tell
+        self._reasons: dict[str, str] = {}  # why the reported value differs from the desired one, by tag
+        self._touched: set[str] = set()  # tags with changes to report
 
     def use(self, tags: Mapping[str, SyncedTag]) -> None:
-        """Share these from now on."""
+        """Set the tags to share."""
         self._touched |= self._readings.keys() - tags.keys()
         self.tags = tags
-        self._readings = {tag: found for tag, found in self._readings.items() if tag in tags}
+        self._readings = {tag: reading for tag, reading in self._readings.items() if tag in tags}
 
-    # What the device shows
+    # Reported values
 
     def read(self, tag: str, value: Value, quality: Quality) -> None:
-        """A reading. `tell` has the other side know it."""
+        """Store a reading. The next `tell` writes it to the replica."""
         self._readings[tag] = honest(value, quality)
         self._touched.add(tag)
 
     def reading(self, tag: str) -> tuple[Value, Quality] | None:
-        """The last one."""
+        """Return the last value and quality of a tag, or None."""
         return self._readings.get(tag)
 
     def tell(self, reasons: Mapping[str, str], now_ms: int) -> bool:
-        """Note what is there, and why wanted values are not. Whether that is news."""
+        """Write new readings and the reasons for differences to the replica.
+
+        Return whether anything changed.
+        """
         touched = self._touched | {tag for tag, _ in self._reasons.items() ^ reasons.items()}
         self._reasons, self._touched = dict(reasons), set()
-        anew = self.unsure & self._readings.keys()
-        self.unsure -= anew
+        to_resend = self.unsure & self._readings.keys()
+        self.unsure -= to_resend
         new: dict[str, Any] = {}
-        gone = []
-        for tag in touched | anew:
+        removed = []
+        for tag in touched | to_resend:
             for path, value in self._there(tag):
-                known = self.side.replica.changes(path)
-                values = [one.value for one in known if not one.is_removed]
-                if value is None and (values or tag in anew):
-                    gone.append(path)
-                elif value is not None and (not values or any(one != value for one in values) or tag in anew):
+                changes = self.side.replica.changes(path)
+                values = [change.value for change in changes if not change.is_removed]
+                if value is None and (values or tag in to_resend):
+                    removed.append(path)
+                elif value is not None and (
+                    not values or any(previous != value for previous in values) or tag in to_resend
+                ):
                     new[path] = value
-        if new or gone:
-            self.side.replica.write(new, now_ms, removed=gone)
-        return bool(new or gone)
+        if new or removed:
+            self.side.replica.write(new, now_ms, removed=removed)
+        return bool(new or removed)
 
     def _there(self, tag: str) -> Iterator[tuple[str, Any]]:
-        """What the gateway says of a tag, by path; None where there is nothing."""
+        """Yield the paths that the gateway reports for a tag, with their values.
+
+        None means that the path is absent.
+        """
         yield f"delta/{tag}", self._reasons.get(tag)
-        if tag in self._readings or tag not in self.tags:  # before the first reading nothing is known
+        if tag in self._readings or tag not in self.tags:  # nothing is reported before the first reading
             value, quality = self._readings.get(tag, (None, GOOD))
             yield f"reported/{tag}", None if value is None else plain(value)
             yield f"quality/{tag}", None if is_good(of_value(quality)) else quality_text(quality)
 
     def hear(self, news: News) -> None:
-        """What the other end says. What only gateways tell is put right by the next `tell`.
+        """Merge an update from the peer.
 
-        Several gateways that read the device never answer each other: each tells what changes for itself.
+        If it changed paths that only gateways may set, the next `tell` corrects them.
+
+        Gateways that read the same device do not correct each other: each reports only its own changes.
         """
         for path in self.side.hear(news):
             part, _, tag = path.partition("/")
-            sites = [one.site for one in self.side.replica.changes(path)]
+            sites = [change.site for change in self.side.replica.changes(path)]
             if part in {"delta", "reported", "quality"} and not all(map(is_gateway, sites)):
                 self._touched.add(tag)
 
-    # What is wanted
+    # Desired values
 
     def want(self, tag: str, value: Any, now_ms: int, *, site: str = "") -> None:
-        """Somebody wants a value; None: nothing more is wanted. As `Replica.write`."""
+        """Set the desired value of a tag, or remove it if `value` is None. See `Replica.write`."""
         write(self.side.replica, f"desired/{tag}", value, self._rule(tag), now_ms, site=site)
 
     def desire(self, change: DesiredChange, now_ms: int, *, site: str) -> list[str]:
-        """What somebody wants who numbers nothing. Tags of which newer wishes are known: they stay."""
+        """Apply a change from a client that keeps no version vector.
+
+        Return the tags that were skipped because they have a newer, different desired value.
+        """
         at_ms = now_ms if change.at_ms is None else change.at_ms
         if ALL_DESIRED in change.removed:
             every = tuple([f"{ALL_DESIRED}{tag}" for tag, _ in self.desired()])
@@ -129,60 +149,60 @@ class Shadow:
         outdated = []
         for path, value in {**change.values, **dict.fromkeys(change.removed)}.items():
             tag = path.partition("/")[2]
-            found = self.wanted_now(tag)
-            if change.at_ms is not None and found is not None and found.at_ms >= at_ms:
-                if found.value != value:
+            current = self.wanted_now(tag)
+            if change.at_ms is not None and current is not None and current.at_ms >= at_ms:
+                if current.value != value:
                     outdated.append(tag)
-            elif found is None or found.value != value or found.choices or change.at_ms is not None:
+            elif current is None or current.value != value or current.choices or change.at_ms is not None:
                 self.want(tag, value, at_ms, site=site)
         return outdated
 
     def wanted_now(self, tag: str) -> Settled | None:
-        """What is wanted of a tag, whatever the device shows."""
+        """Return the desired value of a tag, regardless of its reported value, or None."""
         return read(self.side.replica, f"desired/{tag}", self._rule(tag))
 
     def desired(self) -> Iterator[tuple[str, Settled]]:
-        """All that is wanted, by tag."""
+        """Yield each tag that has a desired value, with that value."""
         paths = [path for path in self.side.replica if path.startswith("desired/")]
         for tag in dict.fromkeys([self._tag_of(path) for path in paths]):
-            if (found := self.wanted_now(tag)) is not None:
-                yield tag, found
+            if (current := self.wanted_now(tag)) is not None:
+                yield tag, current
 
     def differences(self) -> Iterator[PendingDesired]:
-        """Wanted values that the device does not show."""
-        for tag, found in self.desired():
-            choices = tuple([None if one.is_removed else one.value for one in found.choices])
-            wanted = PendingDesired(tag, found.value, found.at_ms, found.site, choices=choices)
+        """Yield the desired values that differ from the reported ones."""
+        for tag, current in self.desired():
+            choices = tuple([None if change.is_removed else change.value for change in current.choices])
+            pending = PendingDesired(tag, current.value, current.at_ms, current.site, choices=choices)
             synced = self.tags.get(tag)
             if synced is None:
-                fault = f"{self.device} has no tag {tag!r} in `sync`{nearest(tag, self.tags)}"
-                yield msgspec.structs.replace(wanted, fault=fault)
+                reason = f"{self.device} has no tag {tag!r} in `sync`{nearest(tag, self.tags)}"
+                yield msgspec.structs.replace(pending, fault=reason)
             elif choices:
-                yield wanted
+                yield pending
             else:
                 try:
-                    target = value_from_json(synced.point, found.value)
-                except Refused as refused:
-                    yield msgspec.structs.replace(wanted, fault=str(refused))
+                    target = value_from_json(synced.point, current.value)
+                except Refused as error:
+                    yield msgspec.structs.replace(pending, fault=str(error))
                     continue
                 if not self.shows(tag, target):
-                    fault = "" if synced.point.writable else READ_ONLY
-                    yield msgspec.structs.replace(wanted, target=target, fault=fault)
+                    reason = "" if synced.point.writable else READ_ONLY
+                    yield msgspec.structs.replace(pending, target=target, fault=reason)
 
     def shows(self, tag: str, value: Value) -> bool:
-        """Whether the device shows a value, as far as its registers can."""
-        found = self._readings.get(tag, (None, 0))[0]
-        if isinstance(found, int | float) and isinstance(value, int | float):
-            return abs(found - value) <= max(abs(value) * ROUNDED, self.tags[tag].point.deadband)
-        return found == value
+        """Return whether the device reports `value`, allowing for register rounding and the deadband."""
+        reported = self._readings.get(tag, (None, 0))[0]
+        if isinstance(reported, int | float) and isinstance(value, int | float):
+            return abs(reported - value) <= max(abs(value) * ROUNDED, self.tags[tag].point.deadband)
+        return reported == value
 
     def reason(self, tag: str) -> str:
-        """Why it differs, as the other side is told; empty where it does not."""
+        """Return why a tag differs from its desired value, as reported to the peer, or "" if it does not."""
         return self._reasons.get(tag, "")
 
     @property
     def differing(self) -> int:
-        """How many tags do not show what is wanted."""
+        """The number of tags whose reported value differs from the desired one."""
         return len(self._reasons)
 
     def _rule(self, tag: str) -> BothChanged:
@@ -190,11 +210,14 @@ class Shadow:
         return "newest" if synced is None else synced.both_changed
 
     def _tag_of(self, path: str) -> str:
-        """A path in an object is one of its tag."""
+        """Return the tag that a `desired/` path belongs to.
+
+        The path may name a field inside the tag's value.
+        """
         tag = path.removeprefix("desired/")
         return tag if tag in self.tags else tag.partition("/")[0]
 
 
 def plain(value: Value) -> Any:
-    """As JSON has it, and as it comes back."""
+    """Return `value` as it is after a round trip through JSON: bytes become a base64 string."""
     return base64.b64encode(value).decode() if isinstance(value, bytes) else value

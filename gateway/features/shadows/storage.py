@@ -1,4 +1,4 @@
-"""What of shadows is on disk: one file that is replaced whole. Every method blocks."""
+"""Persists all shadows in one file, which is replaced atomically. Every method blocks."""
 
 from __future__ import annotations
 
@@ -15,23 +15,25 @@ FILE: Final = "shadows"
 
 
 class SavedShadows(msgspec.Struct, frozen=True):
-    """By uplink and topic."""
+    """The persisted state of all shadows, keyed by uplink and topic."""
 
     sides: dict[str, SavedSide] = {}
-    is_complete: bool = True  # False: written while the gateway ran, so that the last changes may be missing
-    files: dict[str, dict[str, Any]] = {}  # as `sides`: what shared files had when they were looked at last
+    # false if saved while the gateway was running, so the last changes may be missing
+    is_complete: bool = True
+    # content of the shared files at the last scan, with the same keys as `sides`
+    files: dict[str, dict[str, Any]] = {}
 
 
 class ShadowStorage:
-    """In the state directory."""
+    """Reads and writes the shadows file in the state directory."""
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
         self._file: Final = WholeFile(filesystem, state / FILE)
 
     def read(self) -> SavedShadows:
-        """What was saved last. Raises `StorageError`."""
+        """Return the last saved state. Raises `StorageError`."""
         return self._file.read_json(SavedShadows, default=SavedShadows())
 
     def save(self, saved: SavedShadows) -> None:
-        """Durable when it returns. Raises `StorageError`."""
+        """Write the state durably to disk. Raises `StorageError`."""
         self._file.write(msgspec.json.encode(saved))

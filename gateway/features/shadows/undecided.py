@@ -1,4 +1,6 @@
-"""Versions among which somebody must choose (`both_changed: ask`): how they are asked, and where to look."""
+"""Conflicts that an operator must resolve (`both_changed: ask`): the prompt and the files with
+each version.
+"""
 
 from __future__ import annotations
 
@@ -14,28 +16,31 @@ from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import replace_file
 
 
-def question(found: Settled, name: str, folder: str) -> str:
-    """What somebody must do. `folder`: where the versions are."""
-    versions = names_of(found.choices)
-    gone = [version for version, one in versions.items() if one.is_removed]
-    removed = f" ({' and '.join(gone)} removed it)" if gone else ""
+def question(conflict: Settled, name: str, folder: str) -> str:
+    """Return the message that tells an operator how to resolve a conflict. `folder` holds the versions."""
+    versions = names_of(conflict.choices)
+    removed_by = [version for version, change in versions.items() if change.is_removed]
+    removed = f" ({' and '.join(removed_by)} removed it)" if removed_by else ""
     commands = " or ".join([f"`gateway shadow confirm {name}={version}`" for version in versions])
     return f"changed by {' and '.join(versions)}{removed}: see {folder}, then {commands}"
 
 
-def chosen(found: Settled | None, version: str, name: str) -> Change | str:
-    """The version that somebody names, or why that is none."""
-    if found is None:
-        return "there are no two versions to choose between"
-    versions = names_of(found.choices)
+def chosen(conflict: Settled | None, version: str, name: str) -> Change | str:
+    """Return the change that `version` names, or an error message if there is none."""
+    if conflict is None:
+        return "there is no conflict to resolve"
+    versions = names_of(conflict.choices)
     if version not in versions:
-        said = f"found {version!r}" if version else "several versions"
-        return f"{said}, expected {' or '.join([f'{name}={one}' for one in versions])}"
+        found = f"found {version!r}" if version else "several versions"
+        return f"{found}, expected {' or '.join([f'{name}={choice}' for choice in versions])}"
     return versions[version]
 
 
 class UndecidedFiles:
-    """Beside a shared folder, `recipes.undecided/steel.cloud.json` is how the cloud wants steel.json."""
+    """Writes conflicting versions to a directory next to a shared folder.
+
+    For example, `recipes.undecided/steel.cloud.json` is the cloud's version of steel.json.
+    """
 
     def __init__(self, folder: Path, filesystem: FileSystem) -> None:
         self.directory: Final = folder.with_name(f"{folder.name}.undecided")
@@ -43,22 +48,25 @@ class UndecidedFiles:
         self._there: dict[str, Any] | None = None
 
     def write(self, undecided: Mapping[str, Settled], suffix: str, text_of: Callable[[Any], bytes]) -> None:
-        """Have these there, and no others. Blocking. Raises `StorageError`."""
-        wanted = {
-            f"{name.removesuffix(suffix)}.{version.replace('/', '-')}{suffix}": one.value
-            for name, found in undecided.items()
-            for version, one in names_of(found.choices).items()
-            if not one.is_removed
+        """Replace the directory's contents with the versions in `undecided`.
+
+        Blocks. Raises `StorageError`.
+        """
+        contents = {
+            f"{name.removesuffix(suffix)}.{version.replace('/', '-')}{suffix}": change.value
+            for name, conflict in undecided.items()
+            for version, change in names_of(conflict.choices).items()
+            if not change.is_removed
         }
-        if wanted == self._there:
+        if contents == self._there:
             return
         try:
             if self.directory.exists():
                 shutil.rmtree(self.directory)
-            for name, value in wanted.items():
+            for name, value in contents.items():
                 path = self.directory / name
                 path.parent.mkdir(parents=True, exist_ok=True)
                 replace_file(self._filesystem, path, text_of(value))
         except OSError as error:
-            raise StorageError(f"{self.directory}: cannot be written: {error.strerror or error}") from error
-        self._there = wanted
+            raise StorageError(f"cannot write {self.directory}: {error.strerror or error}") from error
+        self._there = contents

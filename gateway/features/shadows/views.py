@@ -1,4 +1,4 @@
-"""Shadows for people and programs, and what they ask for over `/v1/shadow`."""
+"""Builds the views of shadows for `/v1/shadow`, and executes its confirm and discard requests."""
 
 from __future__ import annotations
 
@@ -21,42 +21,47 @@ from gateway.pipeline.translate.payload import quality_text
 
 
 class ShadowTopic(msgspec.Struct, frozen=True):
-    """Where a shadow is shared."""
+    """The uplink and topic on which a shadow is shared."""
 
     uplink: str
     topic: str
 
 
 class ShadowViews(Protocol):
-    """Knows the shadows."""
+    """Access to the device shadows."""
 
     def shadows(self) -> Collection[tuple[ShadowTopic, Shadow]]:
-        """All of them."""
+        """Return all shadows with their topics."""
         ...
 
-    def touch(self, place: ShadowTopic) -> None:
-        """Something of it was changed."""
+    def touch(self, topic: ShadowTopic) -> None:
+        """Mark a shadow as changed."""
         ...
 
 
 class Folders(Protocol):
-    """Knows what is shared besides tags."""
+    """Access to the shared folders."""
 
     def views(self) -> Iterable[ShadowView]:
-        """Files that are not as wanted, or not shared."""
+        """Return a view of each file that is not shared, is in conflict or differs from its
+        desired content.
+        """
         ...
 
     def discard(self, name: str) -> bool:
-        """Forget what is wanted of one of them. Whether there is one of this name."""
+        """Discard the desired state of the folder `name`. Return whether that folder exists."""
         ...
 
     def choose(self, name: str, version: str) -> str | None:
-        """Decide for a version of a file. Why not, empty where it is done; None: there is no such folder."""
+        """Resolve the conflict of a file in favour of `version`.
+
+        Return the error, "" on success, or None if there is no such folder.
+        """
         ...
 
 
 class ShadowPages:
-    """Implements `ShadowSource`."""
+    """Lists shadows and executes confirm and discard requests. Implements `ShadowSource`."""
 
     def __init__(
         self,
@@ -74,7 +79,7 @@ class ShadowPages:
         self._launch: Final = launch
 
     def listed(self) -> Shadows:
-        """As `ShadowSource.listed`."""
+        """Return the views of all shared tags, and of the shared files that need attention."""
         return Shadows(tags=(*self._views(), *self._folders.views()))
 
     def views(self, names: Collection[str]) -> Sequence[ShadowView]:
@@ -82,77 +87,87 @@ class ShadowPages:
         return list(self._views(names))
 
     def _views(self, names: Collection[str] | None = None) -> Iterator[ShadowView]:
-        for place, shadow in self._shared.shadows():
+        for topic, shadow in self._shared.shadows():
             for tag in dict.fromkeys([*shadow.tags, *[tag for tag, _ in shadow.desired()]]):
                 if names is None or f"{shadow.device}/{tag}" in names:
-                    yield view_of(place, shadow, tag)
+                    yield view_of(topic, shadow, tag)
 
     def execute(
         self, request: ShadowRequest, *, done: Callable[[Shadows], None], refused: Callable[[int, str], None]
     ) -> None:
-        """As `ShadowSource.execute`."""
+        """Execute `request` in the background. See `ShadowSource.execute`."""
         self._launch("shadow", self._execute(request, done, refused))
 
     async def _execute(
-        self, request: ShadowRequest, done: Callable[[Shadows], None], refused: Callable[[int, str], None]
+        self, request: ShadowRequest, done: Callable[[Shadows], None], reject: Callable[[int, str], None]
     ) -> None:
-        why_not = []
+        rejections = []
         changed = set()
         try:
             for name in request.names:
-                why = await self._do(request, name)
-                if why:
-                    why_not.append(f"{name}: {why}")
+                reason = await self._do(request, name)
+                if reason:
+                    rejections.append(f"{name}: {reason}")
                 else:
                     changed.add(name)
         except Exception:
-            refused(500, "it failed; the log of the gateway has the details")
+            reject(500, "internal error; see the gateway's log for details")
             raise
         if changed:
-            done(Shadows(tags=tuple(self._views(changed)), refused=tuple(why_not)))
+            done(Shadows(tags=tuple(self._views(changed)), refused=tuple(rejections)))
         else:
-            refused(409, "; ".join(why_not))
+            reject(409, "; ".join(rejections))
 
     async def _do(self, request: ShadowRequest, name: str) -> str:
-        """Why it was refused; empty if it was done."""
+        """Execute the request for one tag, file or folder. Return why it was rejected, or "" on success."""
         device, _, tag = name.partition("/")
-        found = [
-            (place, one)
-            for place, one in self._shared.shadows()
-            if one.device == device
-            and (tag in one.tags or (request.action == "discard" and one.wanted_now(tag) is not None))
+        matches = [
+            (topic, candidate)
+            for topic, candidate in self._shared.shadows()
+            if candidate.device == device
+            and (
+                tag in candidate.tags
+                or (request.action == "discard" and candidate.wanted_now(tag) is not None)
+            )
         ]
-        if not found and request.action == "discard" and self._folders.discard(name):
+        if not matches and request.action == "discard" and self._folders.discard(name):
             return ""
-        if not found and request.action == "confirm":
+        if not matches and request.action == "confirm":
             version = "" if request.value is msgspec.UNSET else text_of(request.value)
-            if (why_not := self._folders.choose(name, version)) is not None:
-                return why_not
-        if not found:
-            names = [f"{one.device}/{tag}" for _, one in self._shared.shadows() for tag in one.tags]
-            return f"it is not in `sync`{nearest(name, names)}"
-        place, shadow = found[0]
+            if (rejection := self._folders.choose(name, version)) is not None:
+                return rejection
+        if not matches:
+            names = [
+                f"{candidate.device}/{tag}"
+                for _, candidate in self._shared.shadows()
+                for tag in candidate.tags
+            ]
+            return f"not shared in `sync`{nearest(name, names)}"
+        topic, shadow = matches[0]
         if request.action == "discard":
             shadow.want(tag, None, self._now_ms())
-            self._shared.touch(place)
+            self._shared.touch(topic)
             return ""
         value = request.value
         if value is msgspec.UNSET:
-            wanted = shadow.wanted_now(tag)
-            if wanted is None:
-                return "nothing is wanted of it"
-            if wanted.choices:
-                values = [msgspec.json.encode(one.value).decode() for one in wanted.choices]
-                return f"several values are wanted, {' and '.join(values)}: say which, as {name}={values[0]}"
-            value = wanted.value
+            desired = shadow.wanted_now(tag)
+            if desired is None:
+                return "the tag has no desired value"
+            if desired.choices:
+                values = [msgspec.json.encode(change.value).decode() for change in desired.choices]
+                return (
+                    f"conflicting desired values, {' and '.join(values)}: choose one, for "
+                    f"example {name}={values[0]}"
+                )
+            value = desired.value
         try:
             target = value_from_json(shadow.tags[tag].point, value)
         except Refused as error:
             return str(error)
-        said = ParsedCommand(
+        command = ParsedCommand(
             device=device, tag=tag, value=target, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
         )
-        result = await self._commands.execute(said, issuer=f"shadow:{request.by}", policy=Policy())
+        result = await self._commands.execute(command, issuer=f"shadow:{request.by}", policy=Policy())
         return "" if result.outcome in DONE else _why(result)
 
 
@@ -160,19 +175,19 @@ def _why(result: CommandResult) -> str:
     return f"{result.outcome.value}: {result.reason}" if result.reason else result.outcome.value
 
 
-def view_of(place: ShadowTopic, shadow: Shadow, tag: str) -> ShadowView:
-    """One tag."""
-    wanted, reading = shadow.wanted_now(tag), shadow.reading(tag)
+def view_of(topic: ShadowTopic, shadow: Shadow, tag: str) -> ShadowView:
+    """Return the view of one tag of a shadow."""
+    desired, reading = shadow.wanted_now(tag), shadow.reading(tag)
     quality = "" if reading is None or is_good(of_value(reading[1])) else quality_text(reading[1])
     return ShadowView(
         name=f"{shadow.device}/{tag}",
-        desired=None if wanted is None else wanted.value,
+        desired=None if desired is None else desired.value,
         reported=None if reading is None else plain(reading[0]),
         quality=quality,
         delta=shadow.reason(tag),
-        choices=() if wanted is None else tuple([one.value for one in wanted.choices]),
-        by="" if wanted is None else wanted.site,
-        wanted="" if wanted is None else rfc3339(wanted.at_ms * 1_000_000),
-        uplink=place.uplink,
-        topic=place.topic,
+        choices=() if desired is None else tuple([change.value for change in desired.choices]),
+        by="" if desired is None else desired.site,
+        wanted="" if desired is None else rfc3339(desired.at_ms * 1_000_000),
+        uplink=topic.uplink,
+        topic=topic.topic,
     )

@@ -1,4 +1,4 @@
-"""Wanted values on their way to devices: each is a command with all its checks, and is carried out once."""
+"""Writes desired values to devices. Each is executed once, as a command with all the usual checks."""
 
 from __future__ import annotations
 
@@ -20,39 +20,43 @@ from gateway.pipeline.translate.command import ParsedCommand
 DONE: Final = frozenset({Outcome.SENT, Outcome.VERIFIED})
 PASSING: Final = frozenset(
     {RefusalCause.OFFLINE, RefusalCause.BUSY, RefusalCause.CROWDED, RefusalCause.SELECTED}
-    | {RefusalCause.INHIBITED, RefusalCause.STORAGE, RefusalCause.AGE}  # before the clock is synchronised
+    | {RefusalCause.INHIBITED, RefusalCause.STORAGE, RefusalCause.AGE}  # until the clock is synchronised
 )
-"""Why a command is refused that may be carried out a moment later."""
-MERGED: Final = frozenset({"sum", "fields", "set"})  # what they come to may be what nobody set
-UNTIMED: Final = "untimed-"  # begins the site of wishes that do not say when they were made
-AGAIN_NS: Final = 1_000_000_000  # before it is tried again; each time twice as long
+"""The transient causes of a rejected command, after which it is retried."""
+# policies whose merged result may be a value that neither side set
+MERGED: Final = frozenset({"sum", "fields", "set"})
+UNTIMED: Final = "untimed-"  # site name prefix for desired values that have no timestamp
+AGAIN_NS: Final = 1_000_000_000  # first retry delay; it doubles with each retry
 AGAIN_NS_MAX: Final = 30_000_000_000
-AT_ONCE_MAX: Final = 16  # commands of all shadows
+AT_ONCE_MAX: Final = 16  # maximum number of concurrent commands, across all shadows
 
 
 class Commands(Protocol):
-    """The command service."""
+    """The part of the command service that writes desired values."""
 
-    async def execute(self, said: ParsedCommand, *, issuer: str, policy: Policy) -> CommandResult:
-        """Judge, write down and carry out one command. The result is final."""
+    async def execute(self, command: ParsedCommand, *, issuer: str, policy: Policy) -> CommandResult:
+        """Authorise, log and execute one command. The result is final."""
         ...
 
 
 class _Try(msgspec.Struct):
-    """What became of one wanted value."""
+    """The progress of writing one desired value."""
 
-    wanted: tuple[int, str]  # when and by whom
-    since_ns: int  # when this gateway heard of it
+    wanted: tuple[int, str]  # timestamp and site of the desired value
+    since_ns: int  # when this gateway received the value
     count: int = 0
     is_running: bool = False
-    is_over: bool = False  # not tried again, however young it is
+    is_over: bool = False  # no more retries, regardless of the value's age
     reason: str = ""
     next_ns: int = 0
-    done_ns: int = 0  # when the device took it
+    done_ns: int = 0  # when the device accepted the value
 
 
 class DesiredWriter:
-    """Of all shadows. `look` launches what is due, and says why the rest is not written."""
+    """Writes the desired values of all shadows.
+
+    `look` starts the due writes and reports why others are not made.
+    """
 
     def __init__(
         self,
@@ -64,9 +68,10 @@ class DesiredWriter:
         changed: Callable[[Shadow], None],
         leads: Callable[[], Awaitable[bool]],
     ) -> None:
-        """`read(device, tag)`: the last value. `changed(shadow)`: look at it again soon.
+        """Create the writer.
 
-        `leads()`: whether this gateway leads its cluster, for tags that only the leader writes.
+        `read(device, tag)` returns the last value. `changed(shadow)` schedules another `look` at the shadow.
+        `leads()` returns whether this gateway is the cluster leader, for tags that only the leader writes.
         """
         self._leads: Final = leads
         self._commands: Final = commands
@@ -74,121 +79,136 @@ class DesiredWriter:
         self._clock: Final = clock
         self._launch: Final = launch
         self._changed: Final = changed
-        self._tries: Final[dict[Shadow, dict[str, _Try]]] = {}  # by tag
+        self._tries: Final[dict[Shadow, dict[str, _Try]]] = {}  # write progress by shadow and tag
         self._running = 0
 
     def look(self, shadow: Shadow, issuer: str) -> dict[str, str]:
-        """Have young wishes carried out. By tag, why others differ from what the device shows."""
+        """Start writing the desired values that are recent enough.
+
+        Return, by tag, why the others are not written.
+        """
         reasons = {}
         differing = set()
-        for wanted in shadow.differences():
-            differing.add(wanted.tag)
-            reason = wanted.fault or _question(wanted) or self._attempt(shadow, wanted, issuer)
+        for pending in shadow.differences():
+            differing.add(pending.tag)
+            reason = pending.fault or _question(pending) or self._attempt(shadow, pending, issuer)
             if reason:
-                reasons[wanted.tag] = reason
-        for tag, one in self._tries.get(shadow, {}).items():
-            one.is_over |= one.done_ns > 0 and tag not in differing  # the device shows it
+                reasons[pending.tag] = reason
+        for tag, attempt in self._tries.get(shadow, {}).items():
+            # the device reports the written value
+            attempt.is_over |= attempt.done_ns > 0 and tag not in differing
         return reasons
 
     def forget(self, shadow: Shadow) -> None:
-        """It is not shared any more."""
+        """Drop the write progress of a shadow that is no longer shared."""
         self._tries.pop(shadow, None)
 
     def took(self, shadow: Shadow, tag: str) -> None:
-        """The device has what is wanted now: somebody here set it."""
-        found = shadow.wanted_now(tag)
-        if found is not None:
+        """Record that the tag's desired value has already been written to the device."""
+        desired = shadow.wanted_now(tag)
+        if desired is not None:
             done_ns = self._clock.monotonic_ns()
-            one = _Try((found.at_ms, found.site), since_ns=done_ns, done_ns=done_ns)
-            self._tries.setdefault(shadow, {})[tag] = one
+            attempt = _Try((desired.at_ms, desired.site), since_ns=done_ns, done_ns=done_ns)
+            self._tries.setdefault(shadow, {})[tag] = attempt
 
     def is_waiting(self, shadow: Shadow) -> bool:
-        """Whether something of it may become due, or too old, by time alone."""
-        return any(not one.is_over for one in self._tries.get(shadow, {}).values())
+        """Return whether a desired value of the shadow may become due or expire as time passes."""
+        return any(not attempt.is_over for attempt in self._tries.get(shadow, {}).values())
 
-    def _attempt(self, shadow: Shadow, wanted: PendingDesired, issuer: str) -> str:
-        """Begin it where it is due. Why it differs; empty while that is not known yet."""
+    def _attempt(self, shadow: Shadow, pending: PendingDesired, issuer: str) -> str:
+        """Start the write if it is due.
+
+        Return why the value is not written, or "" if that is not known yet.
+        """
         tries, now_ns = self._tries.setdefault(shadow, {}), self._clock.monotonic_ns()
-        one = tries.get(wanted.tag)
-        if one is None or one.wanted != (wanted.at_ms, wanted.site):
-            one = tries[wanted.tag] = _Try((wanted.at_ms, wanted.site), since_ns=now_ns)
-            is_merged = shadow.tags[wanted.tag].both_changed in MERGED
-            if is_gateway(wanted.site) and not is_merged:  # it followed a command that was carried out
-                one.done_ns = now_ns
-        if one.is_running:
+        attempt = tries.get(pending.tag)
+        if attempt is None or attempt.wanted != (pending.at_ms, pending.site):
+            attempt = tries[pending.tag] = _Try((pending.at_ms, pending.site), since_ns=now_ns)
+            is_merged = shadow.tags[pending.tag].both_changed in MERGED
+            # the value comes from a command that a gateway has already executed
+            if is_gateway(pending.site) and not is_merged:
+                attempt.done_ns = now_ns
+        if attempt.is_running:
             return ""
-        if one.done_ns:
-            return self._since_done(shadow.device, wanted.tag, one)
-        within_ns = shadow.tags[wanted.tag].within_ns
-        age_ns = now_ns - one.since_ns  # at least: what our clock says of its time may be wrong
+        if attempt.done_ns:
+            return self._since_done(shadow.device, pending.tag, attempt)
+        within_ns = shadow.tags[pending.tag].within_ns
+        age_ns = now_ns - attempt.since_ns  # a lower bound that holds even if our clock is wrong
         if self._clock.is_synchronised():
-            age_ns = max(age_ns, self._clock.wall_ns() - wanted.at_ms * 1_000_000)
-        if wanted.site.startswith(UNTIMED):
-            one.is_over, one.reason = True, 'nobody knows how old the wish is, it has no "t": confirm it'
-        elif not one.is_over and age_ns > within_ns:
-            if (shadow.reading(wanted.tag) or (None,))[0] is None:
-                return one.reason  # the device may have it: nobody knows what it shows
-            one.is_over = True
+            age_ns = max(age_ns, self._clock.wall_ns() - pending.at_ms * 1_000_000)
+        if pending.site.startswith(UNTIMED):
+            attempt.is_over, attempt.reason = (
+                True,
+                'the desired value has no timestamp "t", so its age is unknown: confirm it',
+            )
+        elif not attempt.is_over and age_ns > within_ns:
+            if (shadow.reading(pending.tag) or (None,))[0] is None:
+                return attempt.reason  # there is no reading, so the device may already have the value
+            attempt.is_over = True
             age, within = duration(age_ns / 1e9), duration(within_ns / 1e9)
-            old = f"wanted {age} ago, and written by itself within {within} only: confirm it"
-            one.reason = f"{old} ({one.reason})" if one.reason else old
-        if one.is_over or now_ns < one.next_ns or self._running >= AT_ONCE_MAX:
-            return one.reason
-        one.is_running = True
-        one.count += 1
+            old = f"set {age} ago, but only written automatically within {within}: confirm it"
+            attempt.reason = f"{old} ({attempt.reason})" if attempt.reason else old
+        if attempt.is_over or now_ns < attempt.next_ns or self._running >= AT_ONCE_MAX:
+            return attempt.reason
+        attempt.is_running = True
+        attempt.count += 1
         self._running += 1
-        self._launch("desired value", self._write(shadow, wanted, one, issuer, within_ns))
-        return one.reason
+        self._launch("desired value", self._write(shadow, pending, attempt, issuer, within_ns))
+        return attempt.reason
 
-    def _since_done(self, device: str, tag: str, one: _Try) -> str:
-        """The device took it, and shows another value."""
+    def _since_done(self, device: str, tag: str, attempt: _Try) -> str:
+        """Return the reason to report if a reading after a successful write differs from the desired value,
+        or "".
+        """
         reading = self._read(device, tag)
-        if reading is None or reading.monotonic_ns <= one.done_ns:
-            return ""  # it was not read since
-        one.is_over = True
-        return "it was written, and the device shows another value since"
+        if reading is None or reading.monotonic_ns <= attempt.done_ns:
+            return ""  # not read since the write
+        attempt.is_over = True
+        return "the value was written, but the device now reports a different one"
 
     async def _write(
-        self, shadow: Shadow, wanted: PendingDesired, one: _Try, issuer: str, within_ns: int
+        self, shadow: Shadow, pending: PendingDesired, attempt: _Try, issuer: str, within_ns: int
     ) -> None:
-        if shadow.tags[wanted.tag].is_led and not await self._leads():
-            one.is_running = False
-            one.count -= 1
+        if shadow.tags[pending.tag].is_led and not await self._leads():
+            attempt.is_running = False
+            attempt.count -= 1
             self._running -= 1
-            one.next_ns = self._clock.monotonic_ns() + AGAIN_NS
+            attempt.next_ns = self._clock.monotonic_ns() + AGAIN_NS
             return
-        said = ParsedCommand(
+        command = ParsedCommand(
             device=shadow.device,
-            tag=wanted.tag,
-            value=wanted.target,
-            id=f"{wanted.site}:{wanted.at_ms}:{wanted.tag}" + (f":{one.count}" if one.count > 1 else ""),
-            issued_ns=wanted.at_ms * 1_000_000,
+            tag=pending.tag,
+            value=pending.target,
+            id=f"{pending.site}:{pending.at_ms}:{pending.tag}"
+            + (f":{attempt.count}" if attempt.count > 1 else ""),
+            issued_ns=pending.at_ms * 1_000_000,
             ttl_ns=None,
             reply_topic=None,
         )
         try:
-            result = await self._commands.execute(said, issuer=issuer, policy=Policy(ttl_ns=within_ns))
+            result = await self._commands.execute(command, issuer=issuer, policy=Policy(ttl_ns=within_ns))
         finally:
-            one.is_running = False
+            attempt.is_running = False
             self._running -= 1
         now_ns = self._clock.monotonic_ns()
         if result.outcome in DONE:
-            one.done_ns, one.reason = now_ns, ""
-            if result.value is not None and result.value != wanted.target:  # as its registers have it
-                shadow.want(wanted.tag, plain(result.value), self._clock.wall_ns() // 1_000_000)
-                self.took(shadow, wanted.tag)
+            attempt.done_ns, attempt.reason = now_ns, ""
+            # adopt the value as rounded for the registers
+            if result.value is not None and result.value != pending.target:
+                shadow.want(pending.tag, plain(result.value), self._clock.wall_ns() // 1_000_000)
+                self.took(shadow, pending.tag)
         else:
-            one.reason = result.reason or result.outcome.value
-            one.is_over = result.outcome is not Outcome.REJECTED or result.cause not in PASSING
-            one.next_ns = now_ns + backoff_delay(AGAIN_NS, one.count - 1, limit=AGAIN_NS_MAX)
+            attempt.reason = result.reason or result.outcome.value
+            attempt.is_over = result.outcome is not Outcome.REJECTED or result.cause not in PASSING
+            attempt.next_ns = now_ns + backoff_delay(AGAIN_NS, attempt.count - 1, limit=AGAIN_NS_MAX)
         self._changed(shadow)
 
 
-def _question(wanted: PendingDesired) -> str:
-    if not wanted.choices:
+def _question(pending: PendingDesired) -> str:
+    if not pending.choices:
         return ""
-    values = " and ".join(map(_said, wanted.choices))
-    return f"changed on both sides, to {values}: somebody must choose"
+    values = " and ".join(map(_said, pending.choices))
+    return f"changed on both sides, to {values}: an operator must choose"
 
 
 def _said(value: Any) -> str:

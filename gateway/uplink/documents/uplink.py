@@ -107,7 +107,10 @@ class DocumentsWriter:
                 entries, self._under_way = entries[count:], len(entries) - count
                 self._failures = self._failures + 1 if entries else 0
                 if self._failures == TOLD_AFTER:
-                    _log.warning("values wait", extra={"uplink": self._name, "reason": self._trouble})
+                    _log.warning(
+                        "cannot store values as documents, retrying",
+                        extra={"uplink": self._name, "reason": self._trouble},
+                    )
                 if entries:
                     await asyncio.sleep(RETRY_S)
         finally:
@@ -147,7 +150,13 @@ class CompiledDocuments:
             ()
             # While the `documents` section is skipped, the messages wait in the journal.
             if site.section(DocumentsSpec) is not None or "documents" in site.left_out_sections
-            else (Problem(("uplinks", spec.name), "no section documents", "documents, with a route from it"),)
+            else (
+                Problem(
+                    ("uplinks", spec.name),
+                    "no documents section",
+                    "a documents section with a route from this uplink",
+                ),
+            )
         )
 
     def make_uplink(self, ports: UplinkPorts) -> DocumentsWriter:

@@ -61,7 +61,7 @@ def open_files(directory: Path, spec: UplinkSpec) -> tuple[Access | None, list[P
                 secrets[key] = sas.key_of(secrets[key])
         except OSError as error:
             found = f"{path}, which cannot be read: {error.strerror}"
-            problems.append(Problem((*spec.path, key), found, "a file that we may read"))
+            problems.append(Problem((*spec.path, key), found, "a readable file"))
         except ValueError as error:
             found = f"{path} with {error}"
             problems.append(Problem((*spec.path, key), found, "the device's key, or its connection string"))
@@ -91,7 +91,7 @@ def _read_again(directory: Path, spec: UplinkSpec) -> Access | None:
     access, problems = open_files(directory, spec)
     for problem in problems:
         _log.warning(
-            "a secret cannot be read again, the one that was read before is used",
+            "cannot reread credentials, using the previous ones",
             extra={"uplink": spec.name, "found": problem.found, "expected": problem.expected},
         )
     return access

@@ -6,39 +6,54 @@ from typing import Final
 
 from gateway.uplink.mqtt.wire.reasons import ReasonCode, describe
 
-SAME_CLIENT_ID: Final = (
-    "another client connects with the client id '{client_id}': two gateways, perhaps, and each needs its own"
-)
-_UNREADABLE: Final = 'it does not understand us: try version: "3.1.1", or 5'
-_AGAIN: Final = "it is tried again"
+SAME_CLIENT_ID: Final = "another client is using the client id '{client_id}' (each gateway needs its own)"
+_UNREADABLE: Final = 'the broker cannot parse our packets: try version: "3.1.1" or 5'
+_AGAIN: Final = "retrying"
 
 _ADVICE: Final[dict[int, str]] = {
-    ReasonCode.UNSPECIFIED_ERROR: "it does not say why: see the broker's log",
+    ReasonCode.UNSPECIFIED_ERROR: "the broker gave no reason: see its log",
     ReasonCode.MALFORMED_PACKET: _UNREADABLE,
     ReasonCode.PROTOCOL_ERROR: _UNREADABLE,
-    ReasonCode.IMPLEMENTATION_SPECIFIC_ERROR: "a rule of this broker: see its log",
-    ReasonCode.UNSUPPORTED_PROTOCOL_VERSION: 'set another version: "3.1.1", or 5',
-    ReasonCode.CLIENT_IDENTIFIER_NOT_VALID: "it does not take '{client_id}': set the client_id that it knows",
-    ReasonCode.BAD_USER_NAME_OR_PASSWORD: "check username, and what is in password_file: it may have expired",
-    ReasonCode.NOT_AUTHORIZED: "check its access rules for '{client_id}', and username, password_file, cert",
-    ReasonCode.SERVER_UNAVAILABLE: f"it runs and is not ready: {_AGAIN}",
-    ReasonCode.SERVER_BUSY: f"it is busy: {_AGAIN}",
-    ReasonCode.BANNED: "it has shut this client out: its administrator can lift that",
-    ReasonCode.SERVER_SHUTTING_DOWN: f"it stops: {_AGAIN}",
-    ReasonCode.BAD_AUTHENTICATION_METHOD: "it wants more than a user name, a password or a certificate",
-    ReasonCode.KEEP_ALIVE_TIMEOUT: "it heard nothing for too long: a bad line, or keep_alive is too short",
+    ReasonCode.IMPLEMENTATION_SPECIFIC_ERROR: "rejected by a rule of this broker: see its log",
+    ReasonCode.UNSUPPORTED_PROTOCOL_VERSION: 'set a different version: "3.1.1" or 5',
+    ReasonCode.CLIENT_IDENTIFIER_NOT_VALID: "the broker does not accept '{client_id}': set client_id to an "
+    "identifier that "
+    "it knows",
+    ReasonCode.BAD_USER_NAME_OR_PASSWORD: "check username and the contents of password_file; the "
+    "password may "
+    "have expired",
+    ReasonCode.NOT_AUTHORIZED: "check the broker's access rules for '{client_id}', and username, "
+    "password_file "
+    "and cert",
+    ReasonCode.SERVER_UNAVAILABLE: f"the broker is running but not ready: {_AGAIN}",
+    ReasonCode.SERVER_BUSY: f"the broker is busy: {_AGAIN}",
+    ReasonCode.BANNED: "the broker has banned this client: ask its administrator to lift the ban",
+    ReasonCode.SERVER_SHUTTING_DOWN: f"the broker is shutting down: {_AGAIN}",
+    ReasonCode.BAD_AUTHENTICATION_METHOD: "the broker requires an authentication method other than a user "
+    "name, a "
+    "password or a "
+    "certificate",
+    ReasonCode.KEEP_ALIVE_TIMEOUT: "the broker received nothing for too long: the network link is poor, or "
+    "keep_alive is "
+    "too short",
     ReasonCode.SESSION_TAKEN_OVER: SAME_CLIENT_ID,
-    ReasonCode.TOPIC_FILTER_INVALID: "it does not allow a topic of commands",
-    ReasonCode.TOPIC_NAME_INVALID: "it does not allow a topic of publish, or the status topic",
-    ReasonCode.RECEIVE_MAXIMUM_EXCEEDED: "it got more at once than it takes: set max_in_flight lower",
-    ReasonCode.PACKET_TOO_LARGE: "set max_packet to what it takes: larger messages are then set aside",
-    ReasonCode.MESSAGE_RATE_TOO_HIGH: "it got too much in a second: set limits: {{messages: …}}",
-    ReasonCode.QUOTA_EXCEEDED: "a quota is used up, of connections, messages or data: see the broker's plan",
-    ReasonCode.ADMINISTRATIVE_ACTION: "somebody closed the connection at the broker",
-    ReasonCode.RETAIN_NOT_SUPPORTED: "it keeps no retained messages: set status: false",
-    ReasonCode.QOS_NOT_SUPPORTED: "it does not take QoS 1: set qos: 0, and status: false",
-    ReasonCode.CONNECTION_RATE_EXCEEDED: f"too many connections in a short time: {_AGAIN}, later each time",
-    ReasonCode.MAXIMUM_CONNECT_TIME: "what we showed has expired: a new connection is made",
+    ReasonCode.TOPIC_FILTER_INVALID: "the broker does not allow one of the command topics",
+    ReasonCode.TOPIC_NAME_INVALID: "the broker does not allow one of the publish topics, or the status topic",
+    ReasonCode.RECEIVE_MAXIMUM_EXCEEDED: "too many messages in flight for the broker: lower max_in_flight",
+    ReasonCode.PACKET_TOO_LARGE: "set max_packet to the broker's limit; larger messages are then "
+    "dead-lettered",
+    ReasonCode.MESSAGE_RATE_TOO_HIGH: "too many messages per second for the broker: set limits: "
+    "{{messages: …}}",
+    ReasonCode.QUOTA_EXCEEDED: "a quota of connections, messages or data is used up: check your plan "
+    "with the "
+    "broker's "
+    "provider",
+    ReasonCode.ADMINISTRATIVE_ACTION: "an administrator closed the connection at the broker",
+    ReasonCode.RETAIN_NOT_SUPPORTED: "the broker does not support retained messages: set status: false",
+    ReasonCode.QOS_NOT_SUPPORTED: "the broker does not support QoS 1: set qos: 0 and status: false",
+    ReasonCode.CONNECTION_RATE_EXCEEDED: f"too many connections in a short time: {_AGAIN} with "
+    "increasing delays",
+    ReasonCode.MAXIMUM_CONNECT_TIME: "the credentials have expired: reconnecting",
 }
 _ELSEWHERE: Final = frozenset({ReasonCode.USE_ANOTHER_SERVER, ReasonCode.SERVER_MOVED})
 

@@ -63,22 +63,26 @@ class Backoff(Model):
     """Delays between connection attempts. They increase, with some jitter."""
 
     min_ns: Annotated[int, Duration("10ms", "1h")] = Field(
-        "1s", validate_default=True, alias="min", description="First wait before connecting again."
+        "1s", validate_default=True, alias="min", description="Initial delay before reconnecting."
     )
     max_ns: Annotated[int, Duration("10ms", "1d")] = Field(
-        "1m", validate_default=True, alias="max", description="Longest wait before connecting again."
+        "1m", validate_default=True, alias="max", description="Maximum delay before reconnecting."
     )
 
 
 class Limits(Model):
     """Limits of the broker, if it does not announce them. Messages and rules are checked against them."""
 
-    messages: int | None = Field(None, ge=1, description="Most messages a second.")
-    bytes: Annotated[int, Size("100B")] | None = Field(None, description="Most bytes a second.")
-    topic_levels: int | None = Field(None, ge=1, description="Most levels of a topic.")
-    topic_bytes: int | None = Field(None, ge=1, description="Longest topic, in bytes.")
-    filters: int = Field(100, ge=1, le=1000, description="Most subscriptions in one request.")
-    subscriptions: int | None = Field(None, ge=1, description="Most topics that are subscribed to in all.")
+    messages: int | None = Field(None, ge=1, description="Maximum number of messages per second.")
+    bytes: Annotated[int, Size("100B")] | None = Field(
+        None, description="Maximum number of bytes per second."
+    )
+    topic_levels: int | None = Field(None, ge=1, description="Maximum number of levels in a topic.")
+    topic_bytes: int | None = Field(None, ge=1, description="Maximum length of a topic, in bytes.")
+    filters: int = Field(
+        100, ge=1, le=1000, description="Maximum number of topic filters in one SUBSCRIBE request."
+    )
+    subscriptions: int | None = Field(None, ge=1, description="Maximum total number of subscriptions.")
 
 
 class BrokerUplink(Uplink):
@@ -86,8 +90,8 @@ class BrokerUplink(Uplink):
 
     preset: PresetName | None = Field(
         None,
-        description="Settings and limits of a cloud broker, used where you set none. Default: by the host "
-        "of url; none: no preset. See cloud-brokers.md.",
+        description="Default settings and limits for a cloud broker; your own settings override them. "
+        "Default: detected from the host in url. none: no preset. See cloud-brokers.md.",
     )
     url: Annotated[BrokerUrl, SecretInUrl()] = Field(
         description="mqtt://HOST[:1883], or mqtts://HOST[:8883] for TLS, without user and password."
@@ -122,14 +126,14 @@ class BrokerUplink(Uplink):
         "60s",
         validate_default=True,
         alias="keep_alive",
-        description="Longest silence before a ping; whole seconds.",
+        description="Maximum idle time before a ping is sent, in whole seconds.",
     )
     max_in_flight: int = Field(
         256,
         ge=1,
         le=65535,
-        description="How many messages are sent before the first is acknowledged. The broker may allow "
-        "fewer.",
+        description="Maximum number of messages that are sent but not yet acknowledged. The broker may "
+        "allow fewer.",
     )
     limits: Limits = Field(
         default_factory=defaults(Limits),
@@ -139,24 +143,24 @@ class BrokerUplink(Uplink):
         None,
         alias="max_packet",
         description="Largest packet that the broker accepts, if it does not announce it (3.1.1). Larger "
-        "ones are set aside.",
+        "messages are dead-lettered.",
     )
     traffic: Traffic = Field(
         default_factory=dict,
-        description="Classes of traffic and their shares of the line, in bytes: `{process: 80%, bulk: 20%}`. "
-        "Rules name theirs; those without one share the rest. See slow-lines.md.",
+        description="Traffic classes and their shares of the network link, in bytes: `{process: 80%, bulk: "
+        "20%}`. Each rule can name its class; rules without one share the rest. See slow-lines.md.",
     )
     budget: Budget | None = Field(
-        None, description="How much data the uplink may take: `{month: 500MB}`. See slow-lines.md."
+        None, description="Data volume that the uplink may use: `{month: 500MB}`. See slow-lines.md."
     )
     connect_timeout_ns: Annotated[int, Duration("100ms", "5m")] = Field(
         "10s",
         validate_default=True,
         alias="connect_timeout",
-        description="Longest wait until the broker accepts the connection.",
+        description="Timeout for the broker to accept the connection.",
     )
     backoff: Backoff = Field(
-        default_factory=defaults(Backoff), description="Waits between attempts to connect."
+        default_factory=defaults(Backoff), description="Delays between connection attempts."
     )
 
     @model_validator(mode="before")
@@ -192,7 +196,7 @@ class BrokerUplink(Uplink):
 
     def listeners_problems(self, is_local: Callable[[str], bool]) -> Iterable[Problem]:
         if self.password_file is not None and not self.url.is_tls and not is_local(self.url.address.host):
-            found = f"a password for {self.url} that everybody on the way can read"
+            found = f"a password that is sent unencrypted to {self.url}"
             yield Problem(("url",), found, "mqtts://, or a broker on this machine")
 
     def topic_problem(self, topic: str, purpose: str) -> tuple[str, str] | None:
@@ -205,12 +209,15 @@ class BrokerUplink(Uplink):
         if cloud is not None and cloud.topics and not re.fullmatch(cloud.topics, topic):
             if purpose == "commands":
                 return f"the topic '{topic}'", f"no commands: {cloud.label} has no topics for single tags"
-            return f"the topic '{topic}'", f"{cloud.topics_expected}: {cloud.label} takes no other"
+            return f"the topic '{topic}'", f"{cloud.topics_expected}: {cloud.label} accepts no other topics"
         if limits.topic_levels is not None and levels > limits.topic_levels:
-            return f"the topic '{topic}' of {levels} levels", f"at most {limits.topic_levels} for this broker"
+            return (
+                f"the topic '{topic}' with {levels} levels",
+                f"at most {limits.topic_levels} for this broker",
+            )
         if limits.topic_bytes is not None and size_bytes > limits.topic_bytes:
             return (
-                f"the topic '{topic}' of {size_bytes} bytes",
+                f"the topic '{topic}' with {size_bytes} bytes",
                 f"at most {limits.topic_bytes} for this broker",
             )
         return None
@@ -225,15 +232,15 @@ class BrokerUplink(Uplink):
 
     def _cloud_problems(self) -> Iterable[Problem]:
         if self.sas_key_file is not None and self.password_file is not None:
-            yield Problem(("sas_key_file",), "sas_key_file beside password_file", "one of them")
+            yield Problem(("sas_key_file",), "both sas_key_file and password_file", "only one of them")
         cloud = None if self.preset is None else PRESETS.get(self.preset)
         if cloud is None:
             return
         if not self.url.is_tls and self.url.address.host not in _HERE:
-            yield Problem(("url",), f"{self.url} for {cloud.label}", "mqtts://: it takes no other")
+            yield Problem(("url",), f"{self.url} for {cloud.label}", "mqtts://, which this broker requires")
         if cloud.needs_password and (self.username is None or self.password_file is None):
             found = f"{cloud.label} without username and password_file"
-            yield Problem(("preset",), found, "both: it lets nobody in without")
+            yield Problem(("preset",), found, "both, as this broker requires a login")
 
     def problems(self) -> Iterable[Problem]:
         if self.backoff.min_ns > self.backoff.max_ns:
@@ -255,17 +262,18 @@ class BrokerUplink(Uplink):
             )
         is_named = self.username is not None or self.cloud is PRESETS["azure-iot-hub"]
         if self.password_file is not None and not is_named:
-            yield Problem(("password_file",), "password_file without username", "username: beside it")
+            yield Problem(("password_file",), "password_file without username", "username: as well")
 
 
 class HomeAssistant(Model):
     """Topics of Home Assistant, as configured in its MQTT integration."""
 
     prefix: Annotated[str, Field(pattern=r"^[^+#/$][^+#]*[^+#/]$", max_length=128)] = Field(
-        "homeassistant", description="First part of its discovery topics."
+        "homeassistant", description="Discovery prefix: the first level of Home Assistant's discovery topics."
     )
     birth: Annotated[str, Field(pattern=r"^[^+#/$][^+#]*[^+#/]$", max_length=128)] = Field(
-        "homeassistant/status", description="Topic on which it says `online` after its start."
+        "homeassistant/status",
+        description="Topic on which Home Assistant publishes `online` after it starts.",
     )
 
 
@@ -284,7 +292,7 @@ class MqttUplink(BrokerUplink):
         "1m",
         validate_default=True,
         alias="status_every",
-        description="How often the status is sent again while the connection lasts.",
+        description="Interval at which the status is republished while connected.",
     )
     qos: Literal[0, 1] = Field(1, description="Quality of service of rules that do not set it.")
     home_assistant: HomeAssistant = Field(

@@ -71,7 +71,7 @@ class DocumentMessages:
             self._suspect = content
             if reason.startswith(BY_PEER) and self._times >= REFUSED_AFTER:
                 self._suspect = None
-                message.settle("the broker closes the connection each time it gets it")
+                message.settle("the broker closes the connection each time it receives this message")
             else:
                 message.lose(reason)
         self.end(reason)

@@ -19,16 +19,17 @@ KEPT_NS: Final = 60_000_000_000  # a connection that lasts this long counts as s
 SHORT_LINKS: Final = 3  # consecutive short-lived connections before an error is reported
 UNANSWERED_LINKS: Final = 2  # consecutive connections closed before CONNACK, before an error is reported
 UNANSWERED: Final = (
-    "it closes the connection before it answers. Either the port wants TLS (mqtts://), or none (mqtt://), or "
-    "a certificate of ours; or it does not let this machine in: see its log"
+    "the broker closes the connection before it responds. Either the port requires TLS (mqtts://), no TLS "
+    "(mqtt://) or a client certificate; or the broker does not accept this machine: see its log"
 )
 UNANSWERED_WITH_WILL: Final = (
-    "it closes the connection before it answers. Either it does not accept the retained will on the status "
-    "topic (allow retained messages and that topic, or set status: false); or the port wants TLS (mqtts://), "
-    "no TLS (mqtt://) or a client certificate; or it does not accept this machine: see its log"
+    "the broker closes the connection before it responds. Either it does not accept the retained will on the "
+    "status topic (allow retained messages and that topic, or set status: false); or the port requires TLS "
+    "(mqtts://), no TLS (mqtt://) or a client certificate; or the broker does not accept this machine: "
+    "see its log"
 )
-# Limit (MQTT): Reconnects without a delay to find forbidden topics, until a connection lasts a minute.
-# Beyond: Each further one waits for `backoff: min`.
+# Limit (MQTT): Immediate reconnects while searching for forbidden topics, until a connection lasts a minute.
+# Beyond: Each further reconnect waits for `backoff: min`.
 IMMEDIATE_RECONNECTS_MAX: Final = 200
 
 
@@ -62,7 +63,7 @@ class Entrance:
         self._unanswered_links = 0
         if self.refusal and not self._is_unkept:
             self.refusal = ""
-            _log.info("broker accepts us now", extra={"uplink": self._uplink})
+            _log.info("broker now accepts the connection", extra={"uplink": self._uplink})
 
     def kept(self, now_ns: int) -> None:
         """Clear the failure state once the connection is stable. Call it periodically while connected."""
@@ -71,7 +72,7 @@ class Entrance:
         self._short_links = self._immediate_reconnects = 0
         if self._is_unkept:
             self.refusal, self._is_unkept = "", False
-            _log.info("broker keeps the connection now", extra={"uplink": self._uplink})
+            _log.info("connection to the broker is now stable", extra={"uplink": self._uplink})
 
     def lost(self, reason: str, *, is_explained: bool = False, has_forbidden: bool = False) -> None:
         """Handle a lost connection.
@@ -101,8 +102,8 @@ class Entrance:
         if self._short_links >= SHORT_LINKS and not self._is_unkept:
             same = SAME_CLIENT_ID.format(client_id=self._session.client_id)
             self._unkept(
-                f"it closes each connection after some seconds. Either {same}. Or it does not allow one of"
-                " our topics: see its log"
+                f"the broker closes each connection after a few seconds. Either {same}, or the broker does "
+                "not allow one of our topics: see its log"
             )
 
     def closed(self, event: Event) -> None:
@@ -122,17 +123,17 @@ class Entrance:
             self._endpoint.drop(f"broker disconnects: {explanation}")
         elif isinstance(event, NoResponse):
             waited_s = event.waited_ns / 1e9
-            self._endpoint.drop(f"broker is silent: no {event.expected} within {waited_s:.0f} s")
+            self._endpoint.drop(f"broker not responding: no {event.expected} within {waited_s:.0f} s")
 
     def _refused(self, reason: str) -> None:
         if reason != self.refusal:
             self.refusal, self._is_unkept = reason, False
             self._log_refusal(reason)
-        self._endpoint.drop(f"broker refuses: {reason}")
+        self._endpoint.drop(f"broker rejected the connection: {reason}")
 
     def _log_refusal(self, reason: str) -> None:
         _log.error(
-            "broker refuses us; values are kept on disk, trying again",
+            "broker rejected the connection; buffering values on disk and retrying",
             extra={"uplink": self._uplink, "address": self._endpoint.address, "reason": reason},
         )
 
@@ -140,6 +141,6 @@ class Entrance:
         if reason != self.refusal:
             self.refusal, self._is_unkept = reason, True
             _log.error(
-                "broker does not keep the connection; values are kept on disk, trying again",
+                "broker keeps closing the connection; buffering values on disk and retrying",
                 extra={"uplink": self._uplink, "address": self._endpoint.address, "reason": reason},
             )

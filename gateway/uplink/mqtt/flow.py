@@ -25,7 +25,9 @@ REFUSED_AFTER: Final = 10  # timeouts after which a message counts as rejected, 
 REFUSED_AGAIN_AFTER: Final = 2  # the limit instead of `REFUSED_AFTER` for a topic that was rejected before
 NOT_FOR_THE_RATE: Final = 3  # timeouts after which the topic is assumed to be the cause, not the send rate
 UNCLEAR_NS: Final = 300 * NS_PER_S  # how long to retry a message rejected without a clear reason
-NEVER_ACKNOWLEDGED: Final = "never acknowledged, though others are: may this client publish to its topic?"
+NEVER_ACKNOWLEDGED: Final = (
+    "never acknowledged, although other messages are: check that this client may publish to the topic"
+)
 Refused: TypeAlias = tuple[Entry, Rejection]
 """A message that was removed from the session, and the reason for its rejection."""
 
@@ -161,12 +163,12 @@ class Flow:
         if not self._silent:
             self._acknowledged = 0
         times = self._count_silence(dropped)
-        are_others_taken = self._acknowledged >= REFUSED_AFTER
+        are_others_acknowledged = self._acknowledged >= REFUSED_AFTER
         ended: list[Refused] = []
         to_resend = []
         for key, entry in dropped.items():
             limit = REFUSED_AGAIN_AFTER if entry[2] in self._refused else REFUSED_AFTER
-            if are_others_taken and times[entry[2]] >= limit:
+            if are_others_acknowledged and times[entry[2]] >= limit:
                 self._refused.add(entry[2])
                 self._session.give_up(key)
                 ended.append((entry, Rejection(NEVER_ACKNOWLEDGED, RefusalScope.TOPIC, is_disruptive=True)))
@@ -199,7 +201,7 @@ class Flow:
         if not self._has_told:
             self._has_told = True
             _log.warning(
-                "broker does not acknowledge all it gets: the rest is sent again, and slower from now on",
+                "broker does not acknowledge all messages; resending the rest and reducing the send rate",
                 extra={
                     "uplink": self._uplink,
                     "messages": messages,

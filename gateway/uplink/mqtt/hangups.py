@@ -13,7 +13,7 @@ K = TypeVar("K")
 REFUSED_AFTER: Final = 3  # times that the broker hung up while this message alone was in flight
 BY_PEER: Final = ("closed by peer", "connection reset", "connection closed by peer", "broker disconnects")
 """Prefixes of the reasons passed to `link_down` when the broker closed the connection."""
-HANG_UP: Final = "the broker closes the connection each time it gets it"
+HANG_UP: Final = "the broker closes the connection each time it receives this message"
 STABLE_NS: Final = 60 * NS_PER_S  # a connection of this age ends a series of hang-ups
 QUIET_NS: Final = 10 * NS_PER_S  # the search ends after this long without progress
 RETRY_NS: Final = 15 * NS_PER_S
@@ -78,9 +78,10 @@ class Hangups:
         return self._alone if self.is_careful else None
 
     def hung_up(self, alone: Entry | None, *, is_known: bool) -> bool:
-        """Handle a hang-up, and return whether `alone` is certain to be its cause.
+        """Handle a disconnect by the broker, and return whether the message `alone` is certain to be its
+        cause.
 
-        `is_known` says that the broker has refused its topic before.
+        `is_known` means that the broker has rejected its topic before.
         """
         self.is_careful = True
         self._series += 1
@@ -152,8 +153,8 @@ class Denials(Generic[K]):
         return key
 
     def describe(self, noun: str, text: Callable[[K], str]) -> str:
-        """Return a sentence that names the first refusal, or an empty string."""
+        """Return a sentence that names the first rejection, or an empty string."""
         for key, reason in self.reasons.items():
             more = f" and {len(self.reasons) - 1} more" if len(self.reasons) > 1 else ""
-            return f"the broker refuses {noun} {text(key)}{more}: {reason}"
+            return f"the broker rejects {noun} {text(key)}{more}: {reason}"
         return ""

@@ -25,8 +25,8 @@ GATHER_NS: Final = 5_000_000
 REPLIES: Final = Bound(
     noun="uplink_replies",
     unit="messages",
-    what="answers to commands that wait for the broker",
-    beyond="the oldest is dropped; it is in the audit file",
+    what="command responses waiting to be sent to the broker",
+    beyond="the oldest is dropped; it remains in the audit log",
     labels=("uplink",),
     holds=("MessageSender.replies",),
 )
@@ -77,7 +77,7 @@ class MessageSender:
         self._status_due_ns = now_ns if self.status_topic else None
 
     def publish_status(self, state: str, *, reason: str = "") -> bool:
-        """Publish the retained status, and return whether the session took it."""
+        """Publish the retained status, and return whether the session accepted it."""
         status: dict[str, Any] = {"state": state, "t": self._clock.wall_ns() // 1_000_000}
         if reason:
             status["reason"] = reason

@@ -56,7 +56,7 @@ PRESETS: Final[Mapping[str, Preset]] = {
             "limits": {"messages": 100, "subscriptions": 5},
         },
         topics=r"devices/[^/]+/(modules/[^/]+/)?messages/events/.*|\$iothub/.*",
-        topics_expected="devices/DEVICE/messages/events/, which may go on with properties",
+        topics_expected="devices/DEVICE/messages/events/, optionally followed by properties",
     ),
     "emqx-serverless": Preset(
         label="EMQX Serverless",

@@ -158,7 +158,7 @@ class RecordSender:
         *,
         in_flight: int,
     ) -> None:
-        """Store a message that the broker refused, as `RefusedStore.keep`."""
+        """Store a message that the broker rejected. See `RefusedStore.keep`."""
         if self._store is None:
             self._set_aside.refused(entry, "" if rejection is None else rejection.reason, rule=rule)
             entry.waiting -= 1

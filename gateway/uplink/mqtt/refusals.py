@@ -70,9 +70,9 @@ class Refusals:
         return "; ".join(filter(None, (self._subscriptions.describe(), topics)))
 
     def handle(self, event: Rejected | TooLarge) -> None:
-        """Handle a refusal that the session reports."""
+        """Handle a rejection that the session reports."""
         if isinstance(event, TooLarge):
-            detail = f"{event.size_bytes} bytes, the broker takes {event.limit_bytes}"
+            detail = f"{event.size_bytes} bytes, the broker's limit is {event.limit_bytes}"
             rejection = Rejection(f"payload too large: found {detail}")
         else:
             reason = describe(event.reason)
@@ -100,7 +100,10 @@ class Refusals:
                 self._deny_own(topic, rejection)
 
     def lost(self, reason: str) -> bool:
-        """Handle the end of a connection. Return whether a subscription or message is taken as its cause."""
+        """Handle the end of a connection.
+
+        Return whether a subscription or message is assumed to be its cause.
+        """
         if not reason.startswith(BY_PEER):
             return False
         session, hangups, now_ns = self._session, self.hangups, self._clock.monotonic_ns()
@@ -139,7 +142,7 @@ class Refusals:
             return
         if topic in self._retained:
             publish(topic, self._retained[topic], qos=1, retain=True, token=OwnRetry(topic))
-        else:  # there is nothing to retry with: the next reply shows whether it is still refused
+        else:  # no retained payload to retry with: the next reply shows whether the topic is still rejected
             self.own.allow(topic)
 
     def own_accepted(self, topic: bytes) -> None:
@@ -147,7 +150,7 @@ class Refusals:
         self._retained.pop(topic, None)
         if self.own.allow(topic):
             name = topic.decode(errors="replace")
-            _log.info("broker accepts the topic now", extra={"uplink": self._uplink, "topic": name})
+            _log.info("broker now accepts the topic", extra={"uplink": self._uplink, "topic": name})
 
     def _deny_own(self, topic: bytes, rejection: Rejection) -> None:
         now_ns = self._clock.monotonic_ns()
@@ -159,7 +162,7 @@ class Refusals:
         elif is_new and len(self.own.reasons) <= 20:
             name = topic.decode(errors="replace")
             _log.error(
-                "broker refuses a message",
+                "broker rejected a message",
                 extra={"uplink": self._uplink, "topic": name, "reason": rejection.reason},
             )
 

@@ -27,7 +27,7 @@ def key_of(content: bytes) -> bytes:
     try:
         key = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
-        raise ValueError("text that is no key in Base64") from None
+        raise ValueError("text that is not a Base64 key") from None
     if not key:
         raise ValueError("no key")
     return key

@@ -1,4 +1,4 @@
-"""The subscriptions of one uplink: requested in portions that the broker accepts, and retried if refused."""
+"""The subscriptions of one uplink: requested in batches that the broker accepts, and retried if rejected."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ REFUSED_AFTER: Final = 2  # hang-ups on subscribing to a single filter before it
 
 
 class Subscriptions:
-    """Sends one SUBSCRIBE at a time. After a hang-up at a request, the next ones have half the filters."""
+    """Sends one SUBSCRIBE at a time.
+
+    If the broker disconnects on one, later requests have half as many filters.
+    """
 
     def __init__(
         self, uplink: str, session: ClientSession, filters_max: int, *, optional: Collection[str] = ()
@@ -88,7 +91,7 @@ class Subscriptions:
                 self._deny(subscription.filter, describe(result), now_ns, is_disruptive=False)
             elif self.denied.allow(subscription.filter):
                 _log.info(
-                    "broker accepts the subscription now",
+                    "broker now accepts the subscription",
                     extra={"uplink": self._uplink, "filter": subscription.filter},
                 )
             if result < FAILURE:
@@ -99,7 +102,7 @@ class Subscriptions:
         self._request_next(now_ns)
 
     def retry(self, now_ns: int) -> None:
-        """Request a refused filter again if that is due. Call it every second while connected."""
+        """Retry a rejected filter if one is due. Call it every second while connected."""
         if self.denied.reasons and not self._requested and not self.deferred:
             due = self.denied.next_due(now_ns)
             if due is not None:
@@ -107,9 +110,9 @@ class Subscriptions:
                 self._request_next(now_ns)
 
     def hung_up(self, now_ns: int, *, was_alone: bool) -> bool:
-        """Handle a hang-up of the broker, and return whether a request is taken to be its cause.
+        """Handle a disconnect by the broker, and return whether a SUBSCRIBE is assumed to be its cause.
 
-        `was_alone` says that no message was in flight, so that nothing else can be.
+        `was_alone` means that no message was in flight, so that nothing else can be the cause.
         """
         requested, self._requested = self._requested, ()
         if not requested:
@@ -126,7 +129,7 @@ class Subscriptions:
         if len(requested) > 1:
             self._filters_max = (len(requested) + 1) // 2
             _log.warning(
-                "broker closed the connection at a SUBSCRIBE; retrying with fewer filters in each request",
+                "broker closed the connection on a SUBSCRIBE; retrying with fewer filters in each request",
                 extra={"uplink": self._uplink, "filters": len(requested), "next": self._filters_max},
             )
         elif was_alone:
@@ -136,7 +139,7 @@ class Subscriptions:
         return was_alone
 
     def describe(self) -> str:
-        """Return the refused filters for the status, or an empty string."""
+        """Describe the rejected filters for the status, or return an empty string."""
         return self.denied.describe("the subscription to", str)
 
     def _request_next(self, now_ns: int) -> None:
@@ -152,6 +155,6 @@ class Subscriptions:
             return
         if self.denied.deny(topic_filter, reason, now_ns, is_disruptive=is_disruptive):
             _log.error(
-                "broker refuses the subscription: messages of this topic will not arrive",
+                "broker rejected the subscription: messages on this topic will not be received",
                 extra={"uplink": self._uplink, "filter": topic_filter, "reason": reason},
             )

@@ -192,7 +192,7 @@ class MqttUplink:
         finally:
             self._alarm.cancel()
             self._soon.cancel()
-            self._documents.end("the uplink ends")
+            self._documents.end("the uplink is stopping")
 
     def wake(self) -> None:
         """Schedule sending because an outbox has new records.
@@ -274,7 +274,7 @@ class MqttUplink:
     async def publish_document(self, topic: bytes, payload: bytes) -> str | None:
         """Publish a document. Return None once it is acknowledged, or the reason for its rejection."""
         if not self._is_connected:
-            raise LinkError(self._entrance.refusal or "the broker is not connected")
+            raise LinkError(self._entrance.refusal or "not connected to the broker")
         message = self._documents.add(topic, payload)
         self.wake()
         return await message.done
@@ -400,12 +400,12 @@ class MqttUplink:
             return
         self._entrance.kept(now_ns)
         if self._password_ends_ns is not None and now_ns >= self._asked_ns + self._password_ends_ns:
-            self.endpoint.drop("the password ends soon: connecting with a new one")
+            self.endpoint.drop("the password expires soon: reconnecting with a new one")
             return
         for message, rejection in self._flow.look(now_ns):
             self._refusals.refuse(message, rejection)
         if self._flow.is_used_up:
-            self.endpoint.drop("the broker owes too many acknowledgements: connecting again")
+            self.endpoint.drop("too many unacknowledged messages: reconnecting")
             return
         self._hangups.check(now_ns)
         self._set_minimum_qos()

@@ -28,7 +28,7 @@ _WAY_OUT: Final = "; if the rules are as intended, set `echo: false`"
 
 
 class EchoHistory:
-    """The brokers that have echoed the node's NBIRTH. A file beside `path` keeps them across restarts."""
+    """The brokers that have echoed the node's NBIRTH. A file next to `path` keeps them across restarts."""
 
     def __init__(
         self, path: Path, *, filesystem: FileSystem, run_in_thread: RunInThread, launch: Launch
@@ -45,7 +45,7 @@ class EchoHistory:
         return broker in self._brokers
 
     async def load(self) -> None:
-        """Read the file. A damaged one counts as empty."""
+        """Load the history from its file. A corrupt file counts as empty."""
 
         def read() -> None:
             self._saved = frozenset(self._file.read_json(list[str], default=[]))
@@ -125,13 +125,13 @@ class BirthEchoes(Echoes):
         self._writable.add(self._broker)
         self._history.record(self._broker, has_echoed=False)
         self.refusal = ""
-        self.remark = self._unverified("it accepts NDEATH, but does not send births back")
+        self.remark = self._unverified("it accepts NDEATH, but does not echo births")
 
     def death_refused(self, reason: str) -> None:
         """Handle a rejected NDEATH, which shows that the node lacks write access."""
         self.refusal = (
-            f"{self._birth}: no echo from the broker, which refuses {self._death}: {reason};"
-            " allow this client to write the topics of the node"
+            f"{self._birth}: no echo from the broker, which rejects {self._death}: {reason}; allow this "
+            "client to publish to the node's topics"
         )
 
     def _birth_missing(self) -> bool:
@@ -143,7 +143,7 @@ class BirthEchoes(Echoes):
             self._sent.clear()
             self._due.clear()
             self._is_expecting = self.is_birth_pending = False
-            self.refusal, self.remark = "", self._unverified("it does not send births back")
+            self.refusal, self.remark = "", self._unverified("it does not echo births")
             return False
         return True
 

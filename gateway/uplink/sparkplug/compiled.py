@@ -69,12 +69,12 @@ class CompiledSparkplug:
         name, model, access, address = self._name, self._model, self._access, self._address
         assert access is not None
         urls = (model.url, *model.more_brokers)
-        turns: TurnOpener
+        rotating_opener: TurnOpener
 
         def make_opener(current: Access) -> TurnOpener:
-            nonlocal turns
-            turns = TurnOpener([opener_of(url, current) for url in urls])
-            return turns
+            nonlocal rotating_opener
+            rotating_opener = TurnOpener([opener_of(url, current) for url in urls])
+            return rotating_opener
 
         opener = FreshAccess(access, make_opener, ports.run_in_thread)
         number = ConnectionNumber(
@@ -121,7 +121,7 @@ class CompiledSparkplug:
             )
             if model.echo == "births"
             else None,
-            broker=lambda: turns.current,
+            broker=lambda: rotating_opener.current,
             refused=ports.refused,
         )
 

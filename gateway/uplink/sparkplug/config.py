@@ -33,7 +33,7 @@ class SparkplugUplink(BrokerUplink):
         256,
         ge=1,
         le=65535,
-        description="How many records are sent before the broker has confirmed the first.",
+        description="Maximum number of records that are sent but not yet confirmed by the broker.",
     )
     more_brokers: tuple[Annotated[BrokerUrl, SecretInUrl()], ...] = Field(
         (),
@@ -49,12 +49,13 @@ class SparkplugUplink(BrokerUplink):
     primary_host: Text | None = Field(
         None,
         min_length=1,
-        description="Host application that must be online. Until then values wait on disk. Default: none.",
+        description="Host application that must be online before values are sent. Until then they are "
+        "buffered on disk. Default: none.",
     )
     aliases: bool = Field(
         True,
-        description="false: births have no aliases and data carry the names of metrics, for hosts that "
-        "reject aliases when a device is born again.",
+        description="false: births have no aliases and data messages carry metric names, for hosts that "
+        "reject aliases in a repeated DBIRTH.",
     )
     echo: Literal["births", True, False] = Field(
         "births",
@@ -66,8 +67,8 @@ class SparkplugUplink(BrokerUplink):
         "90s",
         validate_default=True,
         alias="host_silence",
-        description="Longest time between the failure of the primary host and its STATE offline, 1.5 "
-        "times its keep alive. Values that were sent in this time are sent again. 0s: none.",
+        description="Maximum time between a failure of the primary host and its offline STATE: 1.5 times its "
+        "keep-alive. Values sent during this time are resent. 0s: none are resent.",
     )
 
     def address(self, names: dict[str, str]) -> Address:
@@ -87,7 +88,7 @@ class SparkplugUplink(BrokerUplink):
         yield from super().problems()
         for index, url in enumerate(self.more_brokers):
             if url.is_tls != self.url.is_tls:
-                expected = f"{self.url.scheme}:// as with the first"
+                expected = f"{self.url.scheme}://, the same as in url"
                 yield Problem(("more_brokers", index), str(url), expected)
         for key in ("group", "node", "primary_host"):
             if problem := name_fault(getattr(self, key) or "x"):

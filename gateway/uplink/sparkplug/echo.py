@@ -51,16 +51,19 @@ class Echoes:
         return bool(self._sent)
 
     async def load(self) -> None:
-        """Read what earlier runs have learned about the brokers."""
+        """Load what earlier runs recorded about the brokers. This base class stores nothing."""
 
     def connected(self, broker: str, *, has_reason_codes: bool) -> None:
-        """Begin a connection. `has_reason_codes`: the broker can refuse a message of QoS 1."""
+        """Start a connection.
+
+        `has_reason_codes` is whether the broker can report the rejection of a QoS 1 message.
+        """
 
     def death_accepted(self) -> None:
         """Handle the acknowledgement of the NDEATH that `needs_death` requested."""
 
     def death_refused(self, reason: str) -> None:
-        """Handle the refusal of the NDEATH that `needs_death` requested."""
+        """Handle the rejection of the NDEATH that `needs_death` requested."""
 
     def sent(self, topic: bytes, payload: bytes) -> None:
         """Expect the echo of a message, unless it is too large to be received."""

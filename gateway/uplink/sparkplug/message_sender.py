@@ -95,18 +95,18 @@ class MessageSender:
             return
         if self._node.births_due:
             self._begin_births()
-        born_bytes = 0
+        birth_bytes = 0
         while self._publish_queued():
             if self._births is not None:
                 if self._echoes is not None and self._echoes.is_birth_pending:
                     break
-                if born_bytes >= BIRTH_BYTES_AT_ONCE:
+                if birth_bytes >= BIRTH_BYTES_AT_ONCE:
                     self._wake()
                     break
                 size = self._next_birth()
                 if size is None:
                     break
-                born_bytes += size
+                birth_bytes += size
             elif len(self.unconfirmed) >= self._in_flight_max or not self._records.encode_next():
                 break
         if not self._is_round_trip_pending and (
@@ -183,8 +183,8 @@ class MessageSender:
             return 0
         size, limit = len(birth[1]), room(birth[0], self._packet_max())
         if size > limit:
-            problem = f"{birth[0].decode()} takes {size} bytes, the broker takes {limit}"
-            self.refusal = f"{problem}: it needs fewer tags, or a larger limit"
+            problem = f"{birth[0].decode()} is {size} bytes, the broker's limit is {limit}"
+            self.refusal = f"{problem}: publish fewer tags or raise the limit"
             self._births = None
             self._node.end()  # send nothing more on this connection
             self._endpoint.drop(self.refusal)

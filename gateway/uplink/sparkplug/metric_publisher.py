@@ -167,7 +167,7 @@ class MetricPublisher:
 
 
 def _too_large(size_bytes: int, limit_bytes: int) -> str:
-    return f"payload too large: found {size_bytes} bytes, the broker takes {limit_bytes}"
+    return f"payload too large: found {size_bytes} bytes, the broker's limit is {limit_bytes}"
 
 
 def _has_reading(batch: Batch) -> bool:

@@ -56,8 +56,8 @@ class ConnectionNumber:
             if not self._has_told:
                 self._has_told = True
                 _log.error(
-                    "the number of a Sparkplug connection cannot be kept: a host may take a death that comes"
-                    " late for that of a newer connection",
+                    "cannot save the Sparkplug bdSeq: a host may mistake a late NDEATH for that of a newer "
+                    "connection",
                     extra={"file": str(self._path), "reason": str(error)},
                 )
         self._count = count

@@ -38,11 +38,13 @@ class Plant(Protocol):
         ...
 
     def has_responded(self, device: str) -> bool:
-        """Whether a tag of the device shows a current response. True if it has no tags to read."""
+        """Return whether any tag of the device has a current reading, or it has no tags to read."""
         ...
 
     def is_calculated(self, layout: Layout) -> bool:
-        """Whether the gateway calculates these points, so that their values do not prove a device alive."""
+        """Return whether the gateway calculates these points, so that their values do not prove a device
+        alive.
+        """
         ...
 
     def about(self) -> About:
@@ -72,18 +74,25 @@ class GatewayPlant:
         """
         image, clock = self._ports.image(), self._ports.clock
         now_ns, monotonic_ns = clock.wall_ns(), clock.monotonic_ns()
-        is_sure = self._feed.site.journal.unsynchronised != "mark" or clock.is_synchronised()
-        trust = GOOD if is_sure else CLOCK_NOT_SYNCHRONISED
+        is_clock_trusted = self._feed.site.journal.unsynchronised != "mark" or clock.is_synchronised()
+        trust = GOOD if is_clock_trusted else CLOCK_NOT_SYNCHRONISED
         if not image.has(layout):  # the layout of a removed rule that still has a backlog
             return [
                 BirthRow(column, None, BAD | NOT_YET_READ, now_ns, None, trust)
                 for column in range(len(layout))
             ]
         view = image.snapshot(layout).view()
-        behind_ns = now_ns - monotonic_ns
+        wall_offset_ns = now_ns - monotonic_ns
         return [
-            BirthRow(column, value, quality, came_ns + behind_ns if came_ns else now_ns, source_ns, trust)
-            for column, (value, quality, source_ns, came_ns) in enumerate(
+            BirthRow(
+                column,
+                value,
+                quality,
+                arrived_ns + wall_offset_ns if arrived_ns else now_ns,
+                source_ns,
+                trust,
+            )
+            for column, (value, quality, source_ns, arrived_ns) in enumerate(
                 zip(
                     tuple(view.values),
                     view.quality if isinstance(view.quality, tuple) else repeat(view.quality),

@@ -20,7 +20,7 @@ MessageQueue: TypeAlias = deque[tuple[Outgoing, Entry | None]]  # only a record'
 
 
 class RecordEncoder:
-    """Fills a message queue from deferred records, the journal and the store of refused records."""
+    """Fills a message queue from deferred records, the journal and the store of rejected records."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class RecordEncoder:
         self._packet_max: Final = packet_max
         self._wake: Final = wake
         self._set_aside: Final = SetAside(name, counters)
-        self._is_refused_first = False  # refused records and new ones alternate
+        self._is_refused_first = False  # previously rejected records and new ones alternate
 
     def encode_next(self) -> bool:
         """Append the next record's messages to the queue. Return False if there is nothing to send now."""
@@ -83,7 +83,7 @@ class RecordEncoder:
         return True
 
     def _take_in_turn(self, rejected: RefusedRecords) -> Entry | None:
-        """Return a refused record or a new one, alternately."""
+        """Return a previously rejected record or a new one, alternately."""
         self._is_refused_first = not self._is_refused_first
         if rejected.store.is_full:
             return rejected.take()
@@ -92,7 +92,7 @@ class RecordEncoder:
         return self._feed.take() or rejected.take()
 
     def _withhold(self, entry: Entry, *, is_past: bool) -> bool:
-        """Give a record to the store if it cannot be sent now, and return whether that was done."""
+        """Move a record to the store if it cannot be sent now, and return whether it was moved."""
         device = entry.batch.layout.device
         if device in self._publisher.forbidden:
             if not self._refuse(entry, Rejection(HANG_UP, RefusalScope.TOPIC)):
@@ -107,7 +107,7 @@ class RecordEncoder:
         return is_held and self._refuse(entry, None)
 
     def _refuse(self, entry: Entry, rejection: Rejection | None) -> bool:
-        """Count a refused record, and return whether the store accepted it."""
+        """Count a rejected record, and return whether the store accepted it."""
         if self._refused is None:
             self._set_aside.refused(entry, "" if rejection is None else rejection.reason)
             return False

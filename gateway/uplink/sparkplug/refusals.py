@@ -31,7 +31,7 @@ class ForbiddenDevices:
         """`devices` is updated in place with the names of the forbidden devices."""
         self.denied: Final = Denials[str]()
         self.is_careful = False  # each message is followed by a round trip
-        self.alone = b""  # the topic of the only message in flight, while careful
+        self.alone = b""  # the topic of the only message in flight, while messages are sent one at a time
         self._uplink: Final = uplink
         self._devices: Final = devices
         self._series = 0
@@ -55,7 +55,7 @@ class ForbiddenDevices:
                 self._online_ns = now_ns
 
     def lost(self, now_ns: int, *, is_hang_up: bool) -> bool:
-        """Handle the end of a connection, and return whether a device is taken as its cause."""
+        """Handle the end of a connection, and return whether a device is assumed to be its cause."""
         topic, self.alone, self._online_ns = self.alone, b"", None
         if not is_hang_up:
             return False
@@ -73,7 +73,7 @@ class ForbiddenDevices:
         is_of_device = len(levels) > _DEVICE_LEVEL
         if self._suspect[1] == REFUSED_AFTER:
             _log.error(
-                "broker refuses a topic of Sparkplug; its values stay on disk and are retried",
+                "broker rejects a Sparkplug topic; its values stay on disk and are retried",
                 extra={"uplink": self._uplink, "topic": topic.decode(), "reason": HANG_UP},
             )
             if is_of_device:
@@ -88,7 +88,7 @@ class ForbiddenDevices:
                 self._retried = None
             if device not in self.denied.reasons:
                 _log.error(
-                    "broker refuses a topic of Sparkplug; its values stay on disk and are retried",
+                    "broker rejects a Sparkplug topic; its values stay on disk and are retried",
                     extra={"uplink": self._uplink, "topic": topic, "reason": reason},
                 )
             self._deny(device, now_ns, reason)

@@ -212,7 +212,7 @@ class SparkplugUplink:
         if self._echoes is not None and self._echoes.refusal:
             return self._echoes.refusal
         waits_for = self.node.waits_for if self.session.state is State.CONNECTED else ""
-        return f"waits for {waits_for}" if waits_for else ""
+        return f"waiting for {waits_for}" if waits_for else ""
 
     @property
     def in_flight(self) -> int:
@@ -297,13 +297,13 @@ class SparkplugUplink:
 
     def link_events(self, events: list[Event]) -> None:
         """Handle session events, then send whatever is due."""
-        is_news = bool(self._sender.out)  # drained output matters only if messages are waiting for space
+        should_send = bool(self._sender.out)  # drained output matters only if messages are waiting for space
         for event in events:
             if event.__class__ is Acknowledged:
                 if self._sender.has_left and _DEATH in event.tokens:
                     self._death_answered("")
                 continue
-            is_news = True
+            should_send = True
             if isinstance(event, RoundTrip):
                 if self._echoes is None:
                     self._sender.confirm()
@@ -317,7 +317,7 @@ class SparkplugUplink:
                 self._heard(event)
         if self._echoes is not None and self._echoes.take_confirmation():
             self._sender.confirm()
-        if is_news:
+        if should_send:
             self._sender.send()
 
     def _seldom(self, event: Event) -> None:
@@ -342,17 +342,19 @@ class SparkplugUplink:
             self._death_answered(describe(event.reason))
         # births are checked beforehand, so a single device's DBIRTH has grown
         elif isinstance(event, TooLarge):
-            self.endpoint.drop(f"a message of {event.size_bytes} bytes, the broker takes {event.limit_bytes}")
+            self.endpoint.drop(
+                f"message too large: {event.size_bytes} bytes, the broker's limit is {event.limit_bytes}"
+            )
         else:
             self._entrance.closed(event)
 
     def _check_subscribed(self) -> None:
-        """Allow the births once each subscription is accepted or refused."""
+        """Allow the births once each subscription is accepted or rejected."""
         if self._subscriptions.is_pending:
             return
         self.node.subscribed()
         if waits_for := self.node.waits_for:
-            _log.info("births wait", extra={"uplink": self.name, "for": waits_for})
+            _log.info("waiting before publishing births", extra={"uplink": self.name, "for": waits_for})
 
     def _heard(self, message: Message) -> None:
         """Handle a command or the primary host's STATE, and acknowledge it at once, as no response is due."""
@@ -368,7 +370,7 @@ class SparkplugUplink:
             if isinstance(event, HostOffline):
                 self._leave()
             elif isinstance(event, Ignored):
-                _log.info("a message changes nothing", extra={"topic": event.topic, "reason": event.reason})
+                _log.info("Sparkplug message ignored", extra={"topic": event.topic, "reason": event.reason})
             else:
                 self.counters.commands += 1
                 self._on_command(event, message)
@@ -380,7 +382,7 @@ class SparkplugUplink:
         See tck-id-operational-behavior-edge-node-termination-host-offline.
         """
         _log.warning(
-            "the primary host is offline: values are kept on disk until it is back",
+            "the primary host is offline: buffering values on disk until it returns",
             extra={"uplink": self.name, "host": self.node.primary_host},
         )
         self._feed.offline()
@@ -422,7 +424,7 @@ class SparkplugUplink:
 
     def _look(self, now_ns: int) -> None:
         if self.session.state is State.OVER:
-            self.endpoint.drop("the broker did not close the link after DISCONNECT")
+            self.endpoint.drop("the broker did not close the connection after DISCONNECT")
         if self.session.state is not State.CONNECTED:
             return
         if self._sender.has_left:
@@ -452,7 +454,7 @@ class SparkplugUplink:
         if self._has_more_brokers and self.node.waits_for:
             self._waiting_looks += 1
             if self._waiting_looks >= HOST_LOOKS:
-                self.endpoint.drop(f"waits for {self.node.waits_for}: trying the next broker")
+                self.endpoint.drop(f"still waiting for {self.node.waits_for}: trying the next broker")
                 return
         self._turn.send_now()
         if self._alarm is not None:

@@ -217,7 +217,7 @@ def _check_connect_flags(flags: int, version: Version) -> None:
     password_alone = version is Version.V311 and flags & 0xC0 == 0x40
     if flags & 1 or will_flags_without_will or flags >> 3 & 3 == 3 or password_alone:
         raise malformed(
-            "CONNECT, connect flags (section 3.1.2.3)", found=f"0x{flags:02x}", expected="a consistent set"
+            "CONNECT, connect flags (section 3.1.2.3)", found=f"0x{flags:02x}", expected="a valid combination"
         )
 
 
@@ -232,7 +232,7 @@ def _subscribe(reader: Reader, _type: PacketType, version: Version) -> Subscribe
             raise malformed(
                 "SUBSCRIBE (section 3.8.3.1)",
                 found=f"options 0x{options:02x}",
-                expected="those of the standard",
+                expected="valid subscription options",
             )
         subscriptions.append(
             Subscription(

@@ -177,7 +177,8 @@ def _options(subscription: Subscription, version: Version) -> int:
     options = _qos(subscription.qos, f"SUBSCRIBE {subscription.filter}")
     if subscription.no_local and topics.is_shared(subscription.filter):
         raise LocalProtocolError(
-            f"SUBSCRIBE {subscription.filter}: found No Local on a share (MQTT 5.0 section 3.8.3.1)"
+            f"SUBSCRIBE {subscription.filter}: found No Local on a shared subscription (MQTT 5.0 section "
+            "3.8.3.1)"
         )
     options |= subscription.no_local << 2 | subscription.retain_as_published << 3
     options |= subscription.retain_handling << 4

@@ -112,7 +112,7 @@ class Reader:
                 return value
         raise malformed(
             f"{self.where}, {field_name} (MQTT 5.0 section 1.5.5)",
-            found="a fifth byte announced",
+            found="a continuation bit in the fourth byte",
             expected="a variable byte integer of at most 4 bytes",
         )
 
@@ -156,5 +156,7 @@ class Reader:
         """Raise `Violation` if any bytes are unread."""
         if self._pos != self._end:
             raise malformed(
-                self.where, found=f"{self._end - self._pos} bytes more", expected=f"{self._pos} bytes in all"
+                self.where,
+                found=f"{self._end - self._pos} extra bytes",
+                expected=f"{self._pos} bytes in total",
             )

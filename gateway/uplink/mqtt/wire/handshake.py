@@ -58,26 +58,26 @@ def old_refusal(body: bytes) -> Refused | None:
     if len(body) != 2 or not body[1]:
         return None
     reason = CONNECT_RETURN_CODES.get(body[1], ReasonCode.UNSUPPORTED_PROTOCOL_VERSION)
-    return Refused(reason=reason, reason_string="the server answers in MQTT 3.1.1, ask for that version")
+    return Refused(reason=reason, reason_string="the server responds in MQTT 3.1.1, use that version")
 
 
 def granted(properties: Properties, settings: Settings) -> Server:
     """Return the server's limits from CONNACK, with defaults for absent properties (MQTT 5.0 §3.2.2.3)."""
 
-    def one(value: int | None, default: int) -> int:
+    def or_default(value: int | None, default: int) -> int:
         return default if value is None else value
 
     return Server(
-        receive_maximum=one(properties.receive_maximum, _RECEIVE_MAXIMUM_DEFAULT),
-        maximum_qos=one(properties.maximum_qos, 2),
-        retain_available=bool(one(properties.retain_available, 1)),
+        receive_maximum=or_default(properties.receive_maximum, _RECEIVE_MAXIMUM_DEFAULT),
+        maximum_qos=or_default(properties.maximum_qos, 2),
+        retain_available=bool(or_default(properties.retain_available, 1)),
         maximum_packet_size=properties.maximum_packet_size,
-        topic_alias_maximum=one(properties.topic_alias_maximum, 0),
-        keep_alive_s=one(properties.server_keep_alive, settings.keep_alive_s),
-        session_expiry_s=one(properties.session_expiry_interval, settings.session_expiry_s),
-        wildcard_subscription_available=bool(one(properties.wildcard_subscription_available, 1)),
-        subscription_identifier_available=bool(one(properties.subscription_identifier_available, 1)),
-        shared_subscription_available=bool(one(properties.shared_subscription_available, 1)),
+        topic_alias_maximum=or_default(properties.topic_alias_maximum, 0),
+        keep_alive_s=or_default(properties.server_keep_alive, settings.keep_alive_s),
+        session_expiry_s=or_default(properties.session_expiry_interval, settings.session_expiry_s),
+        wildcard_subscription_available=bool(or_default(properties.wildcard_subscription_available, 1)),
+        subscription_identifier_available=bool(or_default(properties.subscription_identifier_available, 1)),
+        shared_subscription_available=bool(or_default(properties.shared_subscription_available, 1)),
         response_information=properties.response_information or "",
         server_reference=properties.server_reference or "",
         reason_string=properties.reason_string or "",

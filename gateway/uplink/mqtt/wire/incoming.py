@@ -73,7 +73,7 @@ class Incoming:
                 raise protocol_error(
                     "PUBLISH (MQTT 5.0 section 2.2.1)",
                     found=f"packet identifier {packet_id} again",
-                    expected="another one until PUBACK was sent",
+                    expected="a different one until PUBACK has been sent",
                 )
             if packet.qos == 2:
                 self._on_this_link.add(packet_id)
@@ -104,7 +104,9 @@ class Incoming:
         if lane.held.get(message.packet_id) is not message:
             return False
         if message.packet_id in lane.decided:
-            raise LocalProtocolError(f"message on {message.topic}: found a second acknowledge, expected one")
+            raise LocalProtocolError(
+                f"message on {message.topic}: found a second acknowledgement, expected one"
+            )
         lane.decided[message.packet_id] = reason if self._settings.version is Version.V5 else 0
         self._answer(message.qos)
         return True
@@ -114,8 +116,8 @@ class Incoming:
         if packet.packet_id in self._lanes[2].held:
             raise protocol_error(
                 "PUBREL (MQTT 5.0 section 4.3.3)",
-                found=f"it for packet identifier {packet.packet_id} before our PUBREC",
-                expected="it after",
+                found=f"PUBREL for packet identifier {packet.packet_id} before our PUBREC",
+                expected="it after PUBREC",
             )
         is_known = packet.packet_id in self._received
         self._received.discard(packet.packet_id)
@@ -156,7 +158,7 @@ class Incoming:
         if waiting > self._settings.receive_maximum + self._settings.receive_overrun_max:
             raise Violation(
                 "PUBLISH (MQTT 5.0 section 3.3.4)",
-                found=f"{waiting} messages of QoS 1 and 2 unacknowledged",
+                found=f"{waiting} unacknowledged QoS 1 and 2 messages",
                 expected=f"at most our Receive Maximum {self._settings.receive_maximum}, and"
                 f" {self._settings.receive_overrun_max} more for servers that miscount",
                 reason=ReasonCode.RECEIVE_MAXIMUM_EXCEEDED,
@@ -179,6 +181,6 @@ class Incoming:
             self._aliases[alias] = packet.topic
         elif alias not in self._aliases:
             raise protocol_error(
-                context, found=f"{alias} without a topic", expected="a topic with its first use"
+                context, found=f"{alias} without a topic", expected="a topic on the first use of an alias"
             )
         return self._aliases[alias]

@@ -262,8 +262,8 @@ class Outgoing:
         """
         waiting = [(packet_id, is_first(self.in_flight[packet_id][0])) for packet_id in self.waiting]
         self.waiting.clear()
-        self.waiting.extend([packet_id for packet_id, is_so in waiting if is_so])
-        self.waiting.extend([packet_id for packet_id, is_so in waiting if not is_so])
+        self.waiting.extend([packet_id for packet_id, is_urgent in waiting if is_urgent])
+        self.waiting.extend([packet_id for packet_id, is_urgent in waiting if not is_urgent])
 
     @property
     def next_waiting(self) -> object:
@@ -296,16 +296,16 @@ class Outgoing:
         """
         topics = {self.in_flight[packet_id][2] for packet_id in packet_ids if packet_id in self.in_flight}
         waiting = set(self.waiting)
-        doubtful = [
+        to_resend = [
             (packet_id, entry)
             for packet_id, entry in self.in_flight.items()
             if entry[2] in topics and entry[1] < _QOS_2
         ]
         if waiting:
-            moved = {packet_id for packet_id, _ in doubtful}
+            moved = {packet_id for packet_id, _ in to_resend}
             self.waiting.clear()
             self.waiting.extend(packet_id for packet_id in sorted(waiting - moved, key=self._place))
-        for packet_id, entry in doubtful:
+        for packet_id, entry in to_resend:
             del self.in_flight[packet_id]
             if packet_id in waiting or self._refused_for_now.pop(packet_id, None) is not None:
                 self._wait_anew(entry, entry[0])  # unsent or already answered, so its identifier is free
@@ -313,7 +313,7 @@ class Outgoing:
             self.reserved.add(packet_id)
             self._replaced[packet_id] = self._wait_anew(entry, entry[0])
         self._limit = self._window()
-        self._repeat_newest({entry[2]: entry[5] for _, entry in doubtful})
+        self._repeat_newest({entry[2]: entry[5] for _, entry in to_resend})
 
     def refused_for_now(self) -> dict[int, int]:
         """Return the reason codes of temporarily rejected publishes. They stay in flight until `doubt`."""
@@ -512,11 +512,12 @@ class Outgoing:
         try:
             decoded = decode_block(properties, Carrier.PUBLISH)
         except RemoteProtocolError as error:
-            raise LocalProtocolError(f"PUBLISH, our own properties: {error}") from None
+            raise LocalProtocolError(f"PUBLISH, outgoing properties: {error}") from None
         if decoded.topic_alias is not None or decoded.subscription_identifiers:
             raise LocalProtocolError(
-                "PUBLISH, our own properties: found a topic alias or a subscription identifier, expected"
-                " neither: aliases are chosen here, identifiers by the server (MQTT 5.0 section 3.3.4)"
+                "PUBLISH, outgoing properties: found a topic alias or a subscription identifier, expected "
+                "neither: the session assigns aliases, and the server sets identifiers (MQTT 5.0 "
+                "section 3.3.4)"
             )
         if len(self._checked_properties) >= PROPERTIES_REMEMBERED_MAX:
             self._checked_properties.clear()
@@ -570,7 +571,7 @@ class Outgoing:
         if first not in self._permitted:
             is_retain = first & 1 and first & ~1 in self._permitted
             reason = ReasonCode.RETAIN_NOT_SUPPORTED if is_retain else ReasonCode.QOS_NOT_SUPPORTED
-            reason_string = "not sent: the server announced that it does not take this"
+            reason_string = "not sent: the server announced that it does not support this"
             self._refuse(entry, Rejected(token=token, reason=reason, reason_string=reason_string))
             return False
         remaining = 2 + len(topic) + (2 if first & 6 else 0) + len(payload)

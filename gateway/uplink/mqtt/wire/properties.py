@@ -227,7 +227,9 @@ def publish_properties(
 
 def _twice(reader: Reader, row: _Row) -> Exception:
     return protocol_error(
-        f"{reader.where}, {row.name} (MQTT 5.0 section 2.2.2)", found="it twice", expected="it once"
+        f"{reader.where}, {row.name} (MQTT 5.0 section 2.2.2)",
+        found="the property twice",
+        expected="it at most once",
     )
 
 

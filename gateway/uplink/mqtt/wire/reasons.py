@@ -76,5 +76,5 @@ def describe(code: int) -> str:
     try:
         name = ReasonCode(code).name.replace("_", " ").lower()
     except ValueError:
-        name = "reason code not in the standard"
+        name = "non-standard reason code"
     return f"{name} (0x{code:02x})"

@@ -89,7 +89,7 @@ class Requests:
             raise protocol_error(
                 f"{packet_name} (MQTT 5.0 section 2.2.1)",
                 found=f"packet identifier {packet.packet_id}",
-                expected="that of a request without its answer",
+                expected="the identifier of a pending request",
             )
         reasons, count = packet.reasons, request.results.count(None)
         if packet_name == "UNSUBACK" and self._version is Version.V311:
@@ -121,9 +121,7 @@ class Requests:
 
     def _new_id(self) -> int:
         if len(self._open) >= REQUESTS_MAX:
-            raise LocalProtocolError(
-                f"found {REQUESTS_MAX} subscribe requests without answer, expected fewer"
-            )
+            raise LocalProtocolError(f"found {REQUESTS_MAX} pending subscribe requests, expected fewer")
         return self._outgoing.new_id()
 
     def _encoded(self, packet: Subscribe | Unsubscribe, server: Server) -> bytes:
@@ -131,8 +129,8 @@ class Requests:
         limit = server.maximum_packet_size
         if limit is not None and len(encoded) > limit:
             raise LocalProtocolError(
-                f"{type(packet).__name__.upper()}: found {len(encoded)} bytes, expected at most the server's"
-                f" Maximum Packet Size {limit}: ask for fewer filters at once (MQTT 5.0 section 3.2.2.3.6)"
+                f"{type(packet).__name__.upper()}: found {len(encoded)} bytes, expected at most the server's "
+                f"Maximum Packet Size {limit}: request fewer filters at once (MQTT 5.0 section 3.2.2.3.6)"
             )
         return encoded
 

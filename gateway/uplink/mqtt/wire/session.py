@@ -197,7 +197,7 @@ class ClientSession:
         """
         if self._state is not State.DOWN:
             raise LocalProtocolError(
-                f"connect: found a link that is {self._state.value}, expected lost() first"
+                f"connect: found a connection that is {self._state.value}, expected lost() first"
             )
         clean_start = self._settings.clean_start or not self._has_state
         settings = self._settings if will is None else msgspec.structs.replace(self._settings, will=will)
@@ -341,7 +341,7 @@ class ClientSession:
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
         """Parse received bytes and return events. After a `Violation`, `lost` returns the earlier events."""
         if self._state is State.DOWN:
-            raise LocalProtocolError("receive: found no link, expected connect() first")
+            raise LocalProtocolError("receive: found no connection, expected connect() first")
         if self._state is State.OVER:
             return self._take_events()
         self._alive.received(now_ns)
@@ -545,8 +545,8 @@ class ClientSession:
             case _:
                 raise protocol_error(
                     f"{type(packet).__name__.upper()} (MQTT {self._version.name} section 3)",
-                    found="it from the server of this connection",
-                    expected="a packet a server may send here",
+                    found="this packet from the server",
+                    expected="a packet that a server may send in this state",
                 )
 
     def _handle_acknowledgement(self, packet: Acknowledgement, done: list[Entry]) -> None:
@@ -570,7 +570,7 @@ class ClientSession:
             raise protocol_error(
                 "CONNACK (MQTT 5.0 section 3.2.2.1.1)",
                 found="Session Present 1",
-                expected="0, the connection was asked to start clean",
+                expected="0, because CONNECT requested a clean start",
             )
         self._server = handshake.granted(packet.properties, self._settings)
         self._client_id = packet.properties.assigned_client_identifier or self._client_id
@@ -587,7 +587,9 @@ class ClientSession:
 
     def _check_connected(self, verb: str) -> None:
         if self._state is not State.CONNECTED:
-            raise LocalProtocolError(f"{verb}: found a link that is {self._state.value}, expected connected")
+            raise LocalProtocolError(
+                f"{verb}: found a connection that is {self._state.value}, expected connected"
+            )
 
     def _watch(self, now_ns: int) -> None:
         dead_ns, oldest, ping_ns = self._alive.dead_ns(), self._requests.oldest(), self._alive.ping_ns()

@@ -27,18 +27,23 @@ def filter_fault(topic_filter: str) -> str:
     levels = topic_filter.split("/")
     if levels[0] == "$share":
         if len(levels) < 3 or not levels[1] or "+" in levels[1] or "#" in levels[1]:
-            return "a share without name and filter, expected $share/NAME/FILTER (MQTT 5.0 section 4.8.2)"
+            return (
+                "a shared subscription without a name and a filter, expected $share/NAME/FILTER (MQTT 5.0 "
+                "section 4.8.2)"
+            )
         levels = levels[2:]
         if levels == [""]:
-            return "a share without a filter, expected $share/NAME/FILTER (MQTT 5.0 section 4.8.2)"
+            return (
+                "a shared subscription without a filter, expected $share/NAME/FILTER (MQTT 5.0 section 4.8.2)"
+            )
     if not topic_filter:
         return "an empty topic filter, expected at least one character (MQTT 5.0 section 4.7.3)"
     if "\0" in topic_filter:
         return "U+0000, expected a topic filter without it (MQTT 5.0 section 4.7.3)"
     if any("#" in level for level in levels[:-1]) or ("#" in levels[-1] and levels[-1] != "#"):
-        return "# inside, expected it alone as the last level (MQTT 5.0 section 4.7.1.2)"
+        return "a misplaced #, expected it alone as the last level (MQTT 5.0 section 4.7.1.2)"
     if any("+" in level and level != "+" for level in levels):
-        return "+ beside other characters, expected it alone in its level (MQTT 5.0 section 4.7.1.3)"
+        return "+ combined with other characters, expected it alone in its level (MQTT 5.0 section 4.7.1.3)"
     return ""
 
 
