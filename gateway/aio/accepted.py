@@ -114,14 +114,14 @@ class Connection:
         return self._policy is None or self._policy.is_log_due(self.peer.host, topic)
 
     def wake(self) -> None:
-        """Send what the session has queued, in this turn of the event loop."""
+        """Send the session's queued data in this event loop iteration."""
         if not self.is_valid:
             self.check_valid()
         if self._pump is not None:
             self._pump.wake()
 
     def flush(self) -> None:
-        """Send what the session has queued, at once."""
+        """Send the session's queued data immediately."""
         if self._pump is not None:
             self._pump.flush()
 

@@ -12,7 +12,8 @@ T = TypeVar("T")
 
 
 class CancelledAfterStoring(asyncio.CancelledError):
-    """For a cancelled `DocumentDestination.send`: the destination has stored the document and not refused it.
+    """Raised by a cancelled `DocumentDestination.send` if the destination has stored the document and not
+    rejected it.
 
     The document counts as delivered, so that a stop or reload does not repeat it.
     """
@@ -35,7 +36,7 @@ def stray_cancellation_as_error() -> Iterator[None]:
     except asyncio.CancelledError as error:
         if is_cancelling():
             raise
-        raise RuntimeError("it awaited a cancelled task without catching CancelledError") from error
+        raise RuntimeError("a cancelled task was awaited without catching CancelledError") from error
 
 
 @types.coroutine

@@ -118,8 +118,8 @@ class Endpoint:
     def reason_down(self) -> str:
         """The human-readable reason why the link is down; never empty."""
         if self.last_error == STOPPING:
-            return "the gateway closes the link, to stop or to take over a new configuration"
-        return self.last_error or "its link is not open yet"
+            return "the gateway is closing the link to stop or to apply a new configuration"
+        return self.last_error or "the link is not open yet"
 
     @property
     def ip_bytes(self) -> int:

@@ -22,7 +22,7 @@ class ResponseTooLarge(OSError):
     """The peer sent more than the client accepts."""
 
     def __init__(self, bytes_max: int) -> None:
-        super().__init__(f"the response is larger than the limit of {bytes_max:,} bytes")
+        super().__init__(f"response exceeds the limit of {bytes_max:,} bytes")
 
 
 class Exchange:
@@ -145,7 +145,7 @@ class Exchange:
             except Exception as error:  # noqa: BLE001 - raised again by `result` in the calling thread
                 result.set_exception(error)
 
-        threading.Thread(target=resolve, name=f"look-up of {host}", daemon=True).start()
+        threading.Thread(target=resolve, name=f"lookup of {host}", daemon=True).start()
         try:
             return result.result(self.remaining_s())
         except TimeoutError:

@@ -84,7 +84,9 @@ class GrpcConnections:
             await pacer.pause()
 
     def _excess(self) -> list[_Accepted]:
-        """Return the connections to evict: each is the oldest of the peer that then holds most."""
+        """Return the connections to evict: each is the oldest of the peer that then has the
+        most connections.
+        """
         excess = len(self._has_called) - self._limit
         if excess <= 0:
             return []
@@ -105,7 +107,7 @@ class GrpcConnections:
         self._evicted += 1
         if self._peer_log.is_due(connection.host, "evicted", time.monotonic_ns()):
             facts = {"listener": self._name, "peer": connection.host, "reason": "it never made a valid call"}
-            _log.warning("connection closed to make room, logged once for this peer", extra=facts)
+            _log.warning("connection closed to free a slot (logged once per peer)", extra=facts)
 
 
 def peer_address(peer: str) -> tuple[str, int]:

@@ -34,7 +34,7 @@ _log = logging.getLogger("gateway.link")
 # Limit (Listeners): Connections that wait for a link with `listen`, including TLS handshakes.
 # Beyond: The longest idle one from the address with the most connections is closed.
 WAITING_MAX: Final = 8
-_UNPROVEN: Final = "it sent nothing valid, and another connection was waiting"
+_UNPROVEN: Final = "no valid data received, and another connection was waiting"
 
 
 class _Waiting(asyncio.Protocol):
@@ -113,15 +113,15 @@ class IncomingOpener:
     def address(self) -> str:
         """The address that it listens on, or will listen on."""
         host, port = (self._host, self._port) if self._near is None else self._near.getsockname()[:2]
-        return f"whoever connects to {socket_address(host, port)}"
+        return f"incoming connection on {socket_address(host, port)}"
 
     @property
     def awaited(self) -> str:
         """A description of the event that `open` waits for."""
-        return "connection from the other station"
+        return "incoming connection"
 
     def load(self) -> ListenerLoad:
-        """Return how many connections wait, for the health model."""
+        """Return the number of waiting connections, for the health model."""
         return self._table.load()
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
@@ -163,16 +163,16 @@ class IncomingOpener:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def _accept(self, near: socket.socket) -> None:
+    async def _accept(self, server_socket: socket.socket) -> None:
         while True:
             try:
-                sock, address = await accept_socket(asyncio.get_running_loop(), near)
+                sock, address = await accept_socket(asyncio.get_running_loop(), server_socket)
             except OSError as error:
                 self._refuse("", Refusal.EXHAUSTED, explain(error))
                 await asyncio.sleep(EXHAUSTED_WAIT_S)
                 continue
             self._admit(sock, plain_host(address[0]))
-            await asyncio.sleep(0)  # a flood must not hold the event loop
+            await asyncio.sleep(0)  # yield, so that a flood of connections cannot starve other tasks
 
     def _admit(self, sock: socket.socket, host: str) -> None:
         if self._allow and not is_in(host, self._allow):
@@ -180,11 +180,12 @@ class IncomingOpener:
             self._refuse(host, Refusal.NOT_ALLOWED)
             return
         waiting = _Waiting(sock, host, self._update)
-        evicted = self._table.admit(waiting, host, time.monotonic_ns()).evicted  # all are idle: no refusal
+        # all are idle, so this is never rejected
+        evicted = self._table.admit(waiting, host, time.monotonic_ns()).evicted
         if evicted is not None:
             self._remove(evicted)
             evicted.abort()
-            self._log_eviction(evicted.host, "too many connections wait for the link")
+            self._log_eviction(evicted.host, "too many connections are waiting for the link")
         task = self._start(self._greet(sock, waiting))
         task.add_done_callback(lambda _task: sock.close() if waiting.transport is None else None)
 
@@ -247,10 +248,10 @@ class IncomingOpener:
     def _log_eviction(self, host: str, reason: str) -> None:
         if self._peer_log.is_due(host, reason, time.monotonic_ns()):
             facts = {"address": self.address, "peer": host, "reason": reason}
-            _log.warning("connection closed to make room, logged once for this peer", extra=facts)
+            _log.warning("connection closed to free a slot (logged once per peer)", extra=facts)
 
-    def _refuse(self, host: str, refusal: Refusal, detail: str = "") -> None:
+    def _refuse(self, host: str, rejection: Refusal, detail: str = "") -> None:
         self.refused += 1
-        if self._peer_log.is_due(host, refusal, time.monotonic_ns()):
+        if self._peer_log.is_due(host, rejection, time.monotonic_ns()):
             facts = {"address": self.address, "peer": host} | ({"reason": detail} if detail else {})
-            _log.warning(f"connection refused: {refusal.value}, said once for this peer", extra=facts)
+            _log.warning(f"connection rejected: {rejection.value} (logged once per peer)", extra=facts)

@@ -1,9 +1,12 @@
-"""Log lines in journald's own protocol: a sentence for `journalctl -u`, every fact as a field to filter by.
+"""Logging in journald's native protocol: a message for `journalctl -u`, and each detail as a field to filter
+by.
 
-`journalctl -u edge-gateway` shows `link is down, trying again  link=plc wait_s=2`; `GATEWAY_LINK=plc` behind
-it shows the lines of one link, `-p warning` the warnings, `-o json` everything. The wire format is that of
-https://systemd.io/JOURNAL_NATIVE_PROTOCOL: `KEY=value\n`, or where the value has a line feed `KEY\n`, its
-length as 64 bits little-endian, the value, `\n`; one datagram an entry.
+`journalctl -u edge-gateway` shows `link is down, reconnecting link=plc wait_s=2`. Adding `GATEWAY_LINK=plc`
+selects the entries of one link, `-p warning` the warnings, and `-o json` shows all fields.
+
+The wire format is described at https://systemd.io/JOURNAL_NATIVE_PROTOCOL. Each entry is one datagram. A
+field is `KEY=value` and a line feed. If the value contains a line feed, the field is `KEY`, a line feed, the
+value's length as 64 bits little-endian, the value, and a line feed.
 """
 
 from __future__ import annotations
@@ -27,7 +30,9 @@ _NOT_A_NAME: Final = re.compile(r"[^A-Z0-9_]")
 
 
 def is_journal(descriptor: int, environ: Mapping[str, str] = os.environ) -> bool:
-    """Whether a descriptor goes to journald: $JOURNAL_STREAM is its device:inode, systemd.exec(5)."""
+    """Return whether a descriptor is connected to journald: $JOURNAL_STREAM has its device:inode
+    (systemd.exec(5)).
+    """
     device, _, inode = environ.get("JOURNAL_STREAM", "").partition(":")
     try:
         status = os.fstat(descriptor)
@@ -106,7 +111,7 @@ class JournalHandler(logging.Handler):
         return fields
 
     def _apology(self) -> dict[str, str]:
-        message = f"{self.dropped} log lines are missing here: journald did not take them"
+        message = f"{self.dropped} log lines were dropped: journald did not accept them"
         return {"MESSAGE": message, "PRIORITY": "4", "SYSLOG_IDENTIFIER": "edge-gateway"}
 
     def _send(self, data: bytes) -> bool:

@@ -9,8 +9,9 @@ from collections.abc import Callable
 from typing import IO
 
 
-def on_lines(take: Callable[[str], None], source: IO[str] | None = None) -> None:
-    """Call `take` in the running loop with each line of `source` (default: standard input) until end of file.
+def on_lines(callback: Callable[[str], None], source: IO[str] | None = None) -> None:
+    """Call `callback` in the running loop with each line of `source` (default: standard input) until end of
+    file.
 
     The reader is a daemon thread, because a blocking read cannot be interrupted at exit.
     """
@@ -20,7 +21,7 @@ def on_lines(take: Callable[[str], None], source: IO[str] | None = None) -> None
     def read() -> None:
         try:
             for line in lines:
-                loop.call_soon_threadsafe(take, line.strip())
+                loop.call_soon_threadsafe(callback, line.strip())
         except (OSError, ValueError, RuntimeError):  # the stream or the event loop was closed
             return
 

@@ -29,7 +29,7 @@ class LinkLog:
         if self._was_up and not self._told:
             return  # no outage was logged
         self._was_up = True
-        _log.info("link is back" if self._told else "link is up", extra=self._facts)
+        _log.info("link is up again" if self._told else "link is up", extra=self._facts)
         self._told.clear()
 
     def down(self, reason: str) -> None:
@@ -37,9 +37,9 @@ class LinkLog:
         self._attempts = self._attempts + 1 if reason == self._reason else 1
         self._reason = reason
         if not self._told:
-            message = "link is down, trying again until it is back"
+            message = "link is down, reconnecting"
         elif self._attempts == ATTEMPTS and reason not in self._told and len(self._told) < REASONS_MAX:
-            message = "link stays down for another reason"
+            message = "link is still down, for a different reason"
         else:
             return
         self._told.add(reason)

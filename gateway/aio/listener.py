@@ -44,13 +44,13 @@ from gateway.core.peer_log import PeerLog
 _log = logging.getLogger("gateway.listener")
 
 # Limit (Listeners): Connections of a protocol server or source. Some drivers have a lower default.
-# Beyond: One that never sent a valid request is closed, else an idle one, else the new one is refused.
+# Beyond: One that never sent a valid request is closed, else an idle one, else the new one is rejected.
 # Key: `connections`, and `connections_per_peer` for one address
 CONNECTIONS_MAX: Final = 64
 BACKLOG_MAX: Final = 128  # length of the kernel's accept queue, listen(2)
 HANDSHAKE_S: Final = 10.0  # timeout for a client's TLS handshake
 _RESERVE_CHECK_S: Final = 1.0  # check interval while there are more connections than the limit
-_EVICTED: Final = "room was needed for another, and it was silent longest"
+_EVICTED: Final = "closed to free a slot: it was idle longest"
 EXHAUSTED_WAIT_S: Final = 0.5  # delay before accepting again when file descriptors are exhausted
 # idle checks per timeout period, so detection is at most a quarter of the timeout late
 _LOOKS_A_LIMIT: Final = 4
@@ -69,10 +69,10 @@ class Medium(enum.Enum):
 class Refusal(enum.Enum):
     """The reason why a connection was rejected."""
 
-    NOT_ALLOWED = "not in allow"
+    NOT_ALLOWED = "address not in the allow list"
     FULL = "too many connections"
     HANDSHAKE = "TLS handshake failed"
-    OWNER = "refused by the protocol"
+    OWNER = "rejected by the protocol"
     EXHAUSTED = "no file descriptors left"
 
 
@@ -113,7 +113,9 @@ class Listener:
         `Medium.TLS` needs `tls`, from `gateway.aio.tls.server_context`.
         """
         if (over is Medium.TLS) is not (tls is not None):
-            raise InvariantError(f"listener {name}: a TLS context goes with {Medium.TLS}, and only with it")
+            raise InvariantError(
+                f"listener {name}: a TLS context is required with {Medium.TLS}, and not allowed otherwise"
+            )
         self.name: Final = name
         self.connections: Final[set[Connection]] = set()
         self.refused: Final = dict.fromkeys(Refusal, 0)
@@ -152,7 +154,7 @@ class Listener:
         return (CONNECTIONS.at(len(self._table), self.limits.connections_max, sum(self.refused.values())),)
 
     def load(self) -> ListenerLoad:
-        """Return how full the listener is and who uses it, for the health model."""
+        """Return the listener's connection load and its clients, for the health model."""
         connected = {connection.peer.host: dialled for connection, dialled in self._dialled.items()}
         entrance = self._clients.entrance(connected, self._clock.monotonic_ns())
         return msgspec.structs.replace(self._table.load(), entrance=entrance)
@@ -209,7 +211,7 @@ class Listener:
                 if not was_logged:
                     was_logged = True
                     facts = {"listener": self.name, "reason": self.last_error}
-                    _log.error("cannot listen, trying again until it works", extra=facts)
+                    _log.error("cannot listen, retrying", extra=facts)
                 await asyncio.sleep(self._backoff.wait_s())
                 continue
             self.bound = server_socket.getsockname()[:2]
@@ -252,7 +254,7 @@ class Listener:
                 self._table.remove(connection)
 
     def _admit(self, address: tuple[str, int]) -> Connection | None:
-        """Apply `allow` and the listener policy. Return None if the peer is refused."""
+        """Apply `allow` and the listener policy. Return None if the peer is rejected."""
         host, now_ns = plain_host(address[0]), self._clock.monotonic_ns()
         if self.limits.allow and not is_in(host, self.limits.allow):
             self._refuse(Refusal.NOT_ALLOWED, host, "")
@@ -274,7 +276,7 @@ class Listener:
         reason = "it was idle longest" if connection.is_valid else "it never sent a valid request"
         if connection.is_log_due(reason):
             facts = {"listener": self.name, "peer": connection.peer.host, "reason": reason}
-            _log.warning("connection closed to make room, logged once for this peer", extra=facts)
+            _log.warning("connection closed to free a slot (logged once per peer)", extra=facts)
 
     def _refresh(self) -> None:
         """Report every connection's activity to the table, which is about to choose one."""
@@ -303,7 +305,7 @@ class Listener:
         self._schedule_reserve_check()
 
     def _enter(self, connection: Connection, transport: asyncio.BaseTransport) -> Pump | None:
-        """Give an admitted connection an owner and a pump. Return None if it was evicted or is refused."""
+        """Give an admitted connection an owner and a pump. Return None if it was evicted or is rejected."""
         if connection not in self._table:
             return None
         peer, tls = connection.peer, transport.get_extra_info("ssl_object")
@@ -331,12 +333,12 @@ class Listener:
         if connection.is_valid:
             self._clients.served(connection.peer.host, dialled, self._clock.monotonic_ns())
         else:
-            self._clients.refused(connection.peer.host, "its connections end without a valid request")
+            self._clients.refused(connection.peer.host, "its connections close without a valid request")
         if pump.error is not None:
             self.crashes += 1
             if connection.is_log_due(type(pump.error).__name__):
                 facts = {"listener": self.name, "peer": str(connection.peer)}
-                _log.error("a fault of ours ended a connection", extra=facts, exc_info=pump.error)
+                _log.error("connection closed by an internal error", extra=facts, exc_info=pump.error)
 
     def _new_datagram_peer(self, address: tuple[str, int], transport: asyncio.BaseTransport) -> Pump | None:
         connection = self._admit(address)
@@ -350,15 +352,19 @@ class Listener:
             for connection in list(self.connections):
                 if now_ns - connection.heard_ns >= idle_ns:
                     self.idle += 1
-                    connection.drop(f"nothing was heard for {idle_ns / 1e9:g} s")
+                    connection.drop(f"idle timeout: no data received for {idle_ns / 1e9:g} s")
 
-    def _refuse(self, refusal: Refusal, host: str, more: str) -> None:
-        """Count a refusal, and log it once for each host."""
-        self.refused[refusal] += 1
-        self._clients.refused(host, refusal.value)
-        if self.is_log_due(host, refusal):
-            facts = {"listener": self.name, "peer": host, "reason": f"{refusal.value}{more and f': {more}'}"}
-            _log.warning("connection refused, said once for this peer", extra=facts)
+    def _refuse(self, rejection: Refusal, host: str, detail: str) -> None:
+        """Count a rejection, and log it once for each host."""
+        self.refused[rejection] += 1
+        self._clients.refused(host, rejection.value)
+        if self.is_log_due(host, rejection):
+            facts = {
+                "listener": self.name,
+                "peer": host,
+                "reason": f"{rejection.value}{detail and f': {detail}'}",
+            }
+            _log.warning("connection rejected (logged once per peer)", extra=facts)
 
 
 class _Gate(asyncio.Protocol):
@@ -408,7 +414,7 @@ def plain_host(host: str) -> str:
 
 
 def is_in(host: str, networks: Iterable[Network]) -> bool:
-    """Whether an address, as a `Peer` has it, is in one of the networks."""
+    """Return whether an IP address, as in `Peer.host`, is in one of the networks."""
     address = ipaddress.ip_address(host.partition("%")[0])
     return any(address in network for network in networks)
 

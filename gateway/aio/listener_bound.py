@@ -10,7 +10,7 @@ CONNECTIONS: Final = Bound(
     noun="server",
     unit="connections",
     what="connected clients, including handshakes",
-    beyond="one that never sent a valid request is closed, else an idle one, else the new one is refused",
+    beyond="one that never sent a valid request is closed, else an idle one, else the new one is rejected",
     lost="refused",
     labels=("server",),
 )

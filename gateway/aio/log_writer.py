@@ -18,7 +18,7 @@ DRAIN_S: Final = 1.0  # time allowed at exit for writing the queued lines
 QUEUE: Final = Bound(
     noun="log_waiting",
     unit="bytes",
-    what="log lines that wait for standard error",
+    what="log lines waiting to be written to standard error",
     beyond="new lines are dropped, and their number is logged later",
     lost_unit="lines",
     holds=("LineWriter._waiting",),
@@ -72,7 +72,7 @@ class LineWriter(logging.Handler):
             self._changed.notify_all()
 
     def flush(self) -> None:
-        """Wait until all is written, at most `DRAIN_S`."""
+        """Wait until all queued lines are written, for at most `DRAIN_S`."""
         deadline = time.monotonic() + DRAIN_S
         with self._changed:
             while self._waiting_bytes and (left := deadline - time.monotonic()) > 0:
@@ -96,7 +96,7 @@ class LineWriter(logging.Handler):
 
     def _gap(self, count: int) -> bytes:
         facts = {"name": "gateway", "levelno": logging.WARNING, "levelname": "WARNING", "lines": count}
-        record = logging.makeLogRecord({**facts, "msg": "log lines were dropped: standard error took none"})
+        record = logging.makeLogRecord({**facts, "msg": "log lines were dropped: standard error was blocked"})
         return (self.format(record) + "\n").encode(self._encoding, "backslashreplace")
 
     def _write(self, data: bytes) -> bool:

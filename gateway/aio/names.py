@@ -16,7 +16,7 @@ class Lookup:
         self._host: Final = host
         self._port: Final = port
         self._is_address: Final = _is_address(host)
-        self._asking: Final = BlockingCall(f"look-up of {host}", self._look_up)
+        self._asking: Final = BlockingCall(f"lookup of {host}", self._look_up)
 
     @property
     def is_under_way(self) -> bool:
@@ -34,7 +34,7 @@ class Lookup:
         try:
             address_infos = socket.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM)
         except UnicodeError as error:
-            raise OSError(f"{self._host!r} cannot be the name of a host: {error}") from None
+            raise OSError(f"{self._host!r} is not a valid host name: {error}") from None
         return list(dict.fromkeys(str(address[0]) for *_, address in address_infos))
 
 

@@ -12,7 +12,10 @@ INLINE_BYTES_MAX: Final = 128 << 10  # Python code parses this much in about 10 
 
 
 class OrderedParser:
-    """For the messages of one connection. Calls of `parse` return in the order in which they began."""
+    """A parser for the messages of one connection.
+
+    Calls of `parse` return in the order in which they started.
+    """
 
     def __init__(self) -> None:
         self._lock: Final = asyncio.Lock()

@@ -1,4 +1,4 @@
-"""Keeps a loop over input from holding the event loop."""
+"""Time slicing that keeps a loop over input from blocking the event loop."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import time
 from typing import Final
 
 SLICE_NS: Final = 5_000_000
-"""How long one loop over input runs before other callbacks get their turn."""
+"""How long a loop over input runs before it yields to other callbacks."""
 
 
 class Pacer:

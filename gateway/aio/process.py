@@ -15,8 +15,8 @@ from gateway.aio.loop import run
 def run_process(main: Callable[[], Coroutine[Any, Any, int | None]], *, is_small: bool = False) -> NoReturn:
     """Set up logging, run `main()`, and exit with the code that it returns. Its exceptions propagate.
 
-    `main` calls `on_stop_signal` once it can stop in order. A process that `is_small` saves the memory of
-    uvloop and runs on the standard event loop.
+    `main` calls `on_stop_signal` once it can shut down gracefully. With `is_small`, the process uses the
+    standard event loop to save the memory of uvloop.
     """
     set_up_logs()
     if is_small:

@@ -28,8 +28,8 @@ _WRITE_HIGH_BYTES: Final = 256 * 1024
 UNSENT: Final = Bound(
     noun="link_unsent",
     unit="bytes",
-    what="data that the operating system has not taken yet",
-    beyond="the rest waits",
+    what="data that the operating system has not accepted yet",
+    beyond="further data stays queued",
     lost="",
     labels=("link",),
 )
@@ -122,8 +122,8 @@ class Pump(asyncio.Protocol):
         self._owner = owner
         self._session = owner.session
         self._is_drain_looked_for = not getattr(owner.session, "ignores_sent", False)
-        # Optional `moved(now_ns)`: tells a session with its own liveness check that its data is still being
-        # delivered.
+        # Optional `moved(now_ns)`: notifies a session with its own liveness check that its data is still
+        # being delivered.
         self._moved: Callable[[int], None] | None = getattr(owner.session, "moved", None)
         self._taken_bytes = 0  # bytes acknowledged by the peer at the last check
         self._clock = clock
@@ -244,7 +244,8 @@ class Pump(asyncio.Protocol):
             transport.abort()  # type: ignore[attr-defined]  # uvloop's transports only duck-type
             return
         self._transport = transport  # type: ignore[assignment]  # uvloop's transports only duck-type
-        self._transport.set_write_buffer_limits(high=_WRITE_HIGH_BYTES, low=_WRITE_HIGH_BYTES // 4)  # type: ignore[union-attr]  # uvloop's transports only duck-type
+        # uvloop's transports only duck-type
+        self._transport.set_write_buffer_limits(high=_WRITE_HIGH_BYTES, low=_WRITE_HIGH_BYTES // 4)  # type: ignore[union-attr]
         _notice_silence(transport, _UNACKNOWLEDGED_MS if self._moved is None else _TAKES_SLOWLY_MS)
         if self._moved is not None:
             _limit_unsent(transport)
@@ -317,12 +318,12 @@ class Pump(asyncio.Protocol):
         backlog, self._backlog = self._backlog, b""
         if backlog and not self._reason:  # TLS reports the end although reading is paused
             self._receive(backlog)
-        answers_last: Callable[[], bool] | None = getattr(self._owner, "link_half_closed", None)
+        on_half_closed: Callable[[], bool] | None = getattr(self._owner, "link_half_closed", None)
         transport = self._transport
-        if answers_last is not None and transport is not None and not self._reason:
+        if on_half_closed is not None and transport is not None and not self._reason:
             # TLS does not support half-close here
             is_tls = transport.get_extra_info("ssl_object") is not None
-            if answers_last() and not is_tls:
+            if on_half_closed() and not is_tls:
                 return True
         self._reason = self._reason or CLOSED_BY_PEER
         return False
@@ -375,7 +376,7 @@ class Pump(asyncio.Protocol):
     def _crash(self, error: Exception) -> None:
         """Record an internal error and close the link, since the owner's state may be inconsistent."""
         self.error = self.error or error
-        self.drop(f"a fault of the gateway itself: {type(error).__name__}: {error}")
+        self.drop(f"internal error: {type(error).__name__}: {error}")
 
     def _on_wake(self) -> None:
         try:
@@ -472,27 +473,30 @@ def _limit_unsent(transport: asyncio.BaseTransport) -> None:
 
 
 _PLAIN_WORDS: Final[dict[int, str]] = {
-    errno.ECONNREFUSED: "connection refused: nothing listens there",
+    errno.ECONNREFUSED: "connection refused: nothing is listening on that port",
     errno.EHOSTUNREACH: "host unreachable",
     errno.ENETUNREACH: "network unreachable",
     errno.ECONNRESET: "connection reset by peer",
     errno.EPIPE: "connection closed by peer",
-    errno.ETIMEDOUT: "the peer vanished: nothing sent was acknowledged in time",
+    errno.ETIMEDOUT: "connection timed out: the peer did not acknowledge sent data",
 }
 
 
-CLOSED_WHERE_TLS_BEGINS: Final = "the other end closes where TLS begins: it is a plain port, or refuses us"
-_NO_TLS: Final = "the other end speaks no TLS: it is a plain port, or another service"
+CLOSED_WHERE_TLS_BEGINS: Final = (
+    "the peer closed the connection during the handshake: the port does not use TLS, or the peer rejected "
+    "the gateway"
+)
+_NO_TLS: Final = "the peer did not respond with TLS: the port does not use TLS, or belongs to another service"
 _TLS_WORDS: Final[Mapping[str | None, str]] = MappingProxyType(
     {
         "WRONG_VERSION_NUMBER": _NO_TLS,
         "RECORD_LAYER_FAILURE": _NO_TLS,
         "UNEXPECTED_EOF_WHILE_READING": CLOSED_WHERE_TLS_BEGINS,
-        "TLSV1_ALERT_PROTOCOL_VERSION": "the other end speaks only versions of TLS before 1.2",
-        "UNSUPPORTED_PROTOCOL": "the other end speaks only versions of TLS before 1.2",
-        "TLSV1_ALERT_UNKNOWN_CA": "the other end does not know who signed our certificate",
-        "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the other end wants a certificate of ours: cert and key_file",
-        "SSLV3_ALERT_CERTIFICATE_EXPIRED": "our certificate has run out, says the other end",
+        "TLSV1_ALERT_PROTOCOL_VERSION": "the peer supports only TLS versions before 1.2",
+        "UNSUPPORTED_PROTOCOL": "the peer supports only TLS versions before 1.2",
+        "TLSV1_ALERT_UNKNOWN_CA": "the peer does not trust the CA of the gateway's certificate",
+        "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the peer requires a client certificate: set cert and key_file",
+        "SSLV3_ALERT_CERTIFICATE_EXPIRED": "the peer reports that the gateway's certificate has expired",
     }
 )
 
@@ -500,11 +504,11 @@ _TLS_WORDS: Final[Mapping[str | None, str]] = MappingProxyType(
 def explain(error: BaseException) -> str:
     """Return a one-line, human-readable description of a socket or TLS error."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"TLS certificate refused: {error.verify_message}"
+        return f"TLS certificate rejected: {error.verify_message}"
     if isinstance(error, ssl.SSLError):
         return f"TLS failed: {_TLS_WORDS.get(error.reason, error.reason or str(error))}"
     if isinstance(error, socket.gaierror):
-        return f"the host's name cannot be looked up: {error.strerror}"
+        return f"cannot resolve the host name: {error.strerror}"
     if isinstance(error, OSError) and error.errno in _PLAIN_WORDS:
         return _PLAIN_WORDS[error.errno]
     return str(error) or type(error).__name__

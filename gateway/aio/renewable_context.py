@@ -7,7 +7,9 @@ from typing import Any
 
 
 class RenewableContext(ssl.SSLContext):
-    """Makes each new connection with `current`, which can be replaced. Its own settings have no effect.
+    """A TLS context that delegates each new connection to `current`, which can be replaced.
+
+    Its own settings have no effect.
 
     Loading new files into a context in use is not enough: it would still trust a removed CA, and still offer
     the old certificate if the new key has another type.

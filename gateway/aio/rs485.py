@@ -29,9 +29,9 @@ Ioctl: TypeAlias = Callable[[int, int, bytes], bytes]
 
 
 class Rs485(msgspec.Struct, frozen=True, kw_only=True):
-    """How the kernel drives the transceiver. Delays in milliseconds, as the kernel counts them."""
+    """The kernel's RS-485 transceiver settings. Delays are in milliseconds, the kernel's unit."""
 
-    rts_on_send: bool = True  # level of RTS while sending; the other one while not
+    rts_on_send: bool = True  # RTS level while sending; the opposite level otherwise
     delay_before_ms: int = 0  # between RTS and the first bit
     delay_after_ms: int = 0  # between the last bit and RTS
     receive_during_send: bool = False  # sent bytes are received back, so the session must expect the echo
@@ -56,7 +56,7 @@ def _ioctl(fd: int, request: int, argument: bytes) -> bytes:
 
 
 def apply(fd: int, settings: Rs485, *, ioctl: Ioctl = _ioctl) -> None:
-    """Turn RS-485 mode on. Raises `OSError` where the port's driver has none, or ignores a part of it."""
+    """Enable RS-485 mode. Raises `OSError` if the port's driver does not support it, or ignores a setting."""
     try:
         before = _STRUCT.unpack(ioctl(fd, TIOCGRS485, bytes(_STRUCT.size)))
         flags = before[0] & ~_OURS | _flags(settings)
@@ -66,15 +66,15 @@ def apply(fd: int, settings: Rs485, *, ioctl: Ioctl = _ioctl) -> None:
     except OSError as error:
         if error.errno in {errno.ENOTTY, errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP}:
             raise OSError(
-                "the driver of this port has no RS-485 mode: leave rs485 out where the adapter switches the "
-                "direction itself, as most USB adapters do"
+                "the port's driver does not support RS-485 mode: remove rs485 if the adapter switches "
+                "direction automatically, as most USB adapters do"
             ) from None
         raise
     ignored = [name for name, value in _settings(after).items() if value != getattr(settings, name)]
     if ignored:
         is_, pronoun = ("is", "it") if len(ignored) == 1 else ("are", "them")
         raise OSError(
-            f"rs485: {', '.join(ignored)} {is_} not done by the driver of this port: leave {pronoun} out"
+            f"rs485: {', '.join(ignored)} {is_} not supported by the port's driver: remove {pronoun}"
         )
 
 

@@ -55,7 +55,7 @@ class SerialOpener:
         self._line: Final = line
         self._clock: Final = clock
         self._rs485: Final = rs485
-        self._opening: Final = BlockingCall(f"opening of {port}", self._open_port)
+        self._opening: Final = BlockingCall(f"open {port}", self._open_port)
 
     @property
     def address(self) -> str:
@@ -65,7 +65,7 @@ class SerialOpener:
     @property
     def awaited(self) -> str:
         """Name the port's kernel driver as the cause of a timeout in `open`."""
-        return f"end to the opening of {self._port}: its driver hangs"
+        return f"response from the kernel driver of {self._port}"
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
         """Open the port. Raises `OSError` with a human-readable message."""
@@ -159,10 +159,10 @@ def _check_line(fd: int, line: SerialLine) -> None:
     except OSError:  # the driver does not report its settings
         return
     if abs(baud - line.baud) > line.baud * _BAUD_TOLERANCE:
-        raise OSError(f"the port cannot do {line.baud} baud: it runs at {baud}")
+        raise OSError(f"the port does not support {line.baud} baud: it runs at {baud}")
     actual = _line_of(flags, line.baud)
     if actual != line:
-        raise OSError(f"the port cannot do {line}: its driver made it {actual}")
+        raise OSError(f"the port does not support {line}: its driver set {actual}")
 
 
 def _line_of(flags: int, baud: int) -> SerialLine:
@@ -189,11 +189,11 @@ def explain(error: Exception, path: str, line: SerialLine) -> str:
     if number in {errno.ENOTDIR, errno.EISDIR, errno.ENOTTY} or not Path(path).is_char_device():
         return f"{path} is not a serial port"
     if number == errno.EIO:
-        return "the port does not answer: the adapter was unplugged, or there is no hardware behind it"
+        return "the port does not respond: the adapter was unplugged, or the port has no hardware"
     if isinstance(error, ValueError) and "baud" in str(error):
-        return f"the port cannot do {line.baud} baud"
+        return f"the port does not support {line.baud} baud"
     if number == errno.EINVAL:
-        return f"the port cannot do {line}: its driver refuses these settings"
+        return f"the port does not support {line}: its driver rejects these settings"
     return str(getattr(error, "strerror", None) or error)
 
 
@@ -215,7 +215,7 @@ def _ports() -> str:
     if not ports:
         return f"{BY_ID} is empty: no USB adapter is plugged in"
     more = f" and {len(ports) - PORTS_SHOWN_MAX} more" if len(ports) > PORTS_SHOWN_MAX else ""
-    return f"there is {', '.join(ports[:PORTS_SHOWN_MAX])}{more}"
+    return f"available: {', '.join(ports[:PORTS_SHOWN_MAX])}{more}"
 
 
 def _forbidden(path: str) -> str:
@@ -224,10 +224,10 @@ def _forbidden(path: str) -> str:
         group = _name(grp.getgrgid, status.st_gid)
         me = _name(pwd.getpwuid, os.geteuid())
     except OSError:
-        return f"the user may not open {path}"
+        return f"permission denied for {path}"
     mode = stat.S_IMODE(status.st_mode)
     groups = {os.getegid(), *os.getgroups()}
-    denied = f"user {me} may not open {path}"
+    denied = f"user {me} has no permission to open {path}"
     if status.st_uid == os.geteuid():
         needed = stat.S_IRUSR | stat.S_IWUSR
     elif status.st_gid or 0 in groups:
@@ -248,9 +248,9 @@ def _forbidden(path: str) -> str:
     )
 
 
-def _name(look_up: Callable[[int], grp.struct_group | pwd.struct_passwd], number: int) -> str:
+def _name(lookup: Callable[[int], grp.struct_group | pwd.struct_passwd], number: int) -> str:
     try:
-        return str(look_up(number)[0])
+        return str(lookup(number)[0])
     except KeyError:
         return str(number)
 
@@ -284,7 +284,7 @@ def _by_whom(path: str) -> str:
         with contextlib.suppress(OSError):  # permission denied, or the process has exited
             if any(_leads_to(fd, target) for fd in (process / "fd").iterdir()):
                 if int(process.name) == os.getpid():
-                    return " by this gateway itself: another link leads to it by another name"
+                    return " by this gateway: another link uses the same port under a different name"
                 name = (process / "comm").read_text().strip()
                 return f" by {name}, process {process.name}"
     return " by another process"

@@ -128,8 +128,8 @@ class SerialTransport(asyncio.Transport):
         now_ns = self._clock.monotonic_ns()
         left = len(self._waiting) or self._in_kernel()
         if left and now_ns > self._drained_ns + STALL_NS:
-            detail = f"{left} bytes did not leave within {STALL_NS / 1e9:g} s of their time"
-            self._lose(OSError(f"the port hangs: {detail} (flow control, or the adapter)"))
+            detail = f"{left} bytes are still unsent {STALL_NS / 1e9:g} s after they were due"
+            self._lose(OSError(f"the port is stalled: {detail} (check flow control and the adapter)"))
             return _LOOK_S
         if left:
             return max(_LOOK_S, min(left, READ_BYTES_MAX) * self._character_ns / 1e9)
@@ -172,7 +172,7 @@ class SerialTransport(asyncio.Transport):
         if data:
             self._protocol.data_received(data)
         else:  # with VMIN 1, an empty read means a hang-up, termios(3)
-            self._lose(OSError("the port is gone: the adapter was unplugged, or hung up"))
+            self._lose(OSError("port disconnected: the adapter was unplugged, or hung up"))
 
     def _close_drained(self) -> None:
         if self._is_lost:
@@ -196,5 +196,5 @@ class SerialTransport(asyncio.Transport):
 
 def _in_words(error: OSError) -> OSError:
     if error.errno in _UNPLUGGED:
-        return OSError(f"the port is gone: the adapter was unplugged ({os.strerror(error.errno or 0)})")
+        return OSError(f"port disconnected: the adapter was unplugged ({os.strerror(error.errno or 0)})")
     return OSError(f"the port failed: {error.strerror or error}")

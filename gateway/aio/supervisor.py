@@ -50,7 +50,7 @@ class Supervisor:
     def spawn(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
         """Keep `run` running under `name` until stopped; a normal return ends it."""
         if name in self._tasks:
-            raise InvariantError(f"a task named {name} runs already")
+            raise InvariantError(f"a task named {name} is already running")
         task = self._group.create_task(self._keep(name, run), name=name)
         self._tasks[name] = task
         task.add_done_callback(lambda done: self._forget(name, done))
@@ -69,7 +69,7 @@ class Supervisor:
         task.cancel()
         _done, pending = await asyncio.wait([task], timeout=timeout_s)
         if pending:
-            _log.error("task does not stop", extra={"task": name, "waited_s": timeout_s})
+            _log.error("task did not stop in time", extra={"task": name, "waited_s": timeout_s})
         if self._crash_log is not None:
             self._crash_log.clear(name)
 
@@ -106,14 +106,14 @@ class Supervisor:
                     raise
                 if is_cancelling():
                     self._record(name, error)
-                    _log.exception("task crashed while it was stopped", extra={"task": name})
+                    _log.exception("task crashed while stopping", extra={"task": name})
                     return
                 if clock_s() - started_s > _LIMIT_WAIT_S:
                     backoff.reset()
                 wait_s = backoff.wait_s()
                 self._record(name, error, restart_s=wait_s)
                 facts = {"task": name, "wait_s": round(wait_s, 1)}
-                _log.exception("task crashed, starting it again", extra=facts)
+                _log.exception("task crashed, restarting", extra=facts)
                 await asyncio.sleep(wait_s)
             else:
                 return

@@ -10,7 +10,7 @@ from typing import Final
 from gateway.aio.names import Lookup
 from gateway.aio.pump import CLOSED_WHERE_TLS_BEGINS, Pump
 
-GIVEN_UP: Final = "given up while it was being made"
+GIVEN_UP: Final = "connection attempt abandoned"
 
 
 class TcpOpener:
@@ -34,7 +34,7 @@ class TcpOpener:
     @property
     def awaited(self) -> str:
         """What `open` is waiting for, for timeout messages: the DNS lookup or the connection."""
-        return f"answer to the name {self._host}" if self._lookup.is_under_way else "connection"
+        return f"DNS response for {self._host}" if self._lookup.is_under_way else "connection"
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
         """Try the host's addresses in order until one connects. Raises `OSError`, including TLS errors."""

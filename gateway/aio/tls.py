@@ -81,7 +81,7 @@ def server_context(files: TlsFiles, *, takes_anybody: bool = False) -> ssl.SSLCo
     is_open = takes_anybody and files.ca is None
     for key in ("cert", "key_file") if is_open else ("ca", "cert", "key_file"):
         if getattr(files, key) is None:
-            raise TlsFault(key, f"no {key}", "ca, cert and key_file: both sides show certificates")
+            raise TlsFault(key, f"no {key}", "ca, cert and key_file: both sides must present a certificate")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     if is_open:
         _set_up(context, files)
@@ -110,8 +110,8 @@ def _set_up(context: ssl.SSLContext, files: TlsFiles) -> None:
     try:
         context.load_cert_chain(files.cert, files.key_file, password=_no_passphrase)
     except (OSError, ssl.SSLError) as error:
-        problem = f"{files.cert} with {files.key_file}, which do not work together: {_reason(error)}"
-        raise TlsFault("cert", problem, "a certificate and its key in PEM form") from None
+        problem = f"{files.cert} with {files.key_file}, which are not a valid pair: {_reason(error)}"
+        raise TlsFault("cert", problem, "a certificate and its key in PEM format") from None
 
 
 def _no_passphrase() -> bytes:
@@ -120,8 +120,8 @@ def _no_passphrase() -> bytes:
 
 
 def _no_certificates(files: TlsFiles, error: OSError) -> TlsFault:
-    problem = f"{files.ca or 'the system'}, which holds no certificate: {_reason(error)}"
-    return TlsFault("ca", problem, "certificates in PEM form")
+    problem = f"{files.ca or 'the system'}, which contains no certificate: {_reason(error)}"
+    return TlsFault("ca", problem, "certificates in PEM format")
 
 
 def _read(key: str, path: Path) -> bytes:
@@ -129,7 +129,7 @@ def _read(key: str, path: Path) -> bytes:
         return read_whole(path, SECRET_BYTES_MAX)
     except OSError as error:
         problem = f"{path}, which cannot be read: {error.strerror}"
-        raise TlsFault(key, problem, "a file that we may read") from None
+        raise TlsFault(key, problem, "a file that the gateway can read") from None
 
 
 def _reason(error: OSError) -> str:

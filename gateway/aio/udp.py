@@ -17,7 +17,7 @@ DATAGRAM_BYTES_MAX: Final = 65535  # the maximum size of a UDP datagram
 # datagrams read per event loop iteration, so that one peer cannot starve others
 _DATAGRAMS_A_TURN: Final = 64
 _REFUSALS: Final = {
-    errno.ECONNREFUSED: "port unreachable: nothing listens there",  # ICMP, udp(7)
+    errno.ECONNREFUSED: "port unreachable: nothing is listening on that port",  # ICMP, udp(7)
     errno.EHOSTUNREACH: "host unreachable",
     errno.ENETUNREACH: "network unreachable",
     errno.EMSGSIZE: "the datagram is too long for the network",
@@ -48,7 +48,7 @@ class UdpOpener:
     @property
     def awaited(self) -> str:
         """What `open` waits for, for timeout messages. With UDP this can only be the DNS lookup."""
-        return f"answer to the name {self._host}"
+        return f"DNS response for {self._host}"
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
         """Connect a socket to the first address that has a route. Raises `OSError`."""
@@ -65,15 +65,15 @@ class UdpOpener:
 
     def _connect(self, pump: Pump, address: str) -> Pump:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
-        near = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        sock = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
             if self._near is not None:
-                near.bind(self._near)
-            near.connect((address, self._port))
+                sock.bind(self._near)
+            sock.connect((address, self._port))
         except BaseException:
-            near.close()
+            sock.close()
             raise
-        UdpTransport(near, pump, loop=asyncio.get_running_loop()).start()
+        UdpTransport(sock, pump, loop=asyncio.get_running_loop()).start()
         return pump
 
 

@@ -121,7 +121,7 @@ class ConnectionTable(Generic[ConnectionT]):
         return len(self._entries) > self.connections_max
 
     def admit(self, connection: ConnectionT, host: str, now_ns: int) -> Decision[ConnectionT]:
-        """Add a new connection of `host` unless the decision refuses it."""
+        """Add a new connection from `host`, unless the returned decision rejects it."""
         decision: Decision[ConnectionT] = Decision()
         if 0 < self.peer_connections_max <= self._held[host]:
             decision = self._make_room_at_peer(host, now_ns)
@@ -186,7 +186,7 @@ class ConnectionTable(Generic[ConnectionT]):
                 del self._held[entry.host]
 
     def load(self) -> ListenerLoad:
-        """Return how full the server is, for the health model."""
+        """Return the connection count and limit, for the health model."""
         turned_away = self.refused + self.evicted
         return ListenerLoad(connections=len(self), limit=self.connections_max, turned_away=turned_away)
 
@@ -203,7 +203,7 @@ class ConnectionTable(Generic[ConnectionT]):
             return Decision()
         if chosen is not None:
             return Decision(evicted=self._evict(chosen))
-        return Decision(refusal=f"{self.connections_max} are there")
+        return Decision(refusal=f"the limit is {self.connections_max}")
 
     def _make_room_at_peer(self, host: str, now_ns: int) -> Decision[ConnectionT]:
         """Replace one of the host's own connections; other hosts are not affected."""
@@ -217,7 +217,7 @@ class ConnectionTable(Generic[ConnectionT]):
             )
             if chosen is not None:
                 return Decision(evicted=self._evict(chosen))
-        return Decision(refusal=f"one peer may have {self.peer_connections_max}")
+        return Decision(refusal=f"the limit per peer is {self.peer_connections_max}")
 
     def _evictable_before_ns(self, now_ns: int) -> int:
         return now_ns - FIRST_REQUEST_NS if self._full is EvictionPolicy.REFUSE else now_ns

@@ -160,8 +160,8 @@ class Alarms(Protocol):
         """
         ...
 
-    def subscribe(self, told: Callable[[AlarmState], None]) -> Callable[[], None]:
-        """Call `told` with the new state on each change, in order. Return a function that unsubscribes.
+    def subscribe(self, callback: Callable[[AlarmState], None]) -> Callable[[], None]:
+        """Call `callback` with the new state on each change, in order. Return a function that unsubscribes.
 
         The callback must not block or raise. It also receives silenced alarms: see `is_silenced`.
         """

@@ -148,9 +148,9 @@ def write_whole(replica: Replica, path: str, rule: BothChanged, now_ms: int) -> 
         replica.write({path: resolved.value}, now_ms, removed=removed)
 
 
-def is_alike(one: Any, other: Any, rule: BothChanged) -> bool:
+def is_alike(first: Any, other: Any, rule: BothChanged) -> bool:
     """Return whether two values are equal under a rule. The rule `set` ignores list order."""
-    return one == other or (rule == "set" and _split(one, rule) == _split(other, rule))
+    return first == other or (rule == "set" and _split(first, rule) == _split(other, rule))
 
 
 def names_of(choices: Collection[Change]) -> dict[str, Change]:
@@ -194,9 +194,9 @@ def _is_storable(share: float) -> bool:
     return -(2**63) <= share < 2**64 if isinstance(share, int) else math.isfinite(share)
 
 
-def is_same(one: Any, other: Any) -> bool:
+def is_same(first: Any, other: Any) -> bool:
     """Whether two JSON values are equal: `true` is not `1`."""
-    return bool(one == other) and isinstance(one, bool) is isinstance(other, bool)
+    return bool(first == other) and isinstance(first, bool) is isinstance(other, bool)
 
 
 def _sum(values: Collection[int | float]) -> int | float:

@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 class ClientLog:
-    """The hosts that a listener has served or refused. It does work per connection, not per request."""
+    """The hosts that a listener has served or rejected. Updated per connection, not per request."""
 
     def __init__(self, host: str, port: int, *, medium: str, allow: Iterable[object] = ()) -> None:
         self._host: Final = host

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 UNSYNCHRONISED: Final = (
-    "our clock is not synchronised (without a time server: `journal: {unsynchronised: trust}`)"
+    "the gateway's clock is not synchronised (without a time server, set `journal: {unsynchronised: trust}`)"
 )
 """Rejection reason for operations that need a synchronised clock. It names the setting that overrides this.
 """
@@ -17,15 +17,15 @@ class Clock(Protocol):
     """A time source. Timers use `monotonic_ns`, so that wall clock changes do not affect them."""
 
     def wall_ns(self) -> int:
-        """Nanoseconds since 1970-01-01 UTC. Can jump forwards and backwards."""
+        """Return nanoseconds since 1970-01-01 UTC. The value can jump forwards and backwards."""
         ...
 
     def monotonic_ns(self) -> int:
-        """Nanoseconds that never jump, counted while the machine runs."""
+        """Return monotonic time in nanoseconds, counted while the machine runs."""
         ...
 
     def is_synchronised(self) -> bool:
-        """Whether the wall clock follows a reference, according to the operating system."""
+        """Return whether the operating system reports the wall clock as synchronised."""
         ...
 
 

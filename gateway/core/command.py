@@ -34,7 +34,7 @@ class RefusalCause(enum.Enum):
     CROWDED = "crowded"  # too many commands are in progress
     AGE = "age"  # too old, or of unknown age
     STORAGE = "storage"  # it cannot be written to the audit file
-    DEVICE = "device"  # the device refused it
+    DEVICE = "device"  # the device rejected it
     ROLE = "role"  # the user's role may not write this point
 
 
@@ -72,15 +72,15 @@ class Command(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CommandResult(msgspec.Struct, frozen=True, kw_only=True):
-    """Outcome and reason. A refusal by a device is a result, not an exception."""
+    """The outcome of a command, with a reason. A rejection by a device is a result, not an exception."""
 
     id: str
     outcome: Outcome
     reason: str = ""  # human-readable explanation: what was found and what was expected
     value: Value = None  # the value that was read back
     cause: RefusalCause | None = None  # cause of the rejection, if known
-    is_passing: bool = False  # nothing was sent, and the same command may succeed later
-    native: str = ""  # the device's code for the refusal, for servers with the same protocol: "KIND CODE"
+    is_passing: bool = False  # transient failure: nothing was sent, and the same command may succeed later
+    native: str = ""  # the device's error code, for servers with the same protocol: "KIND CODE"
 
     def of_selection(self) -> CommandResult:
         """Return the result to report when the select step failed.
@@ -88,7 +88,7 @@ class CommandResult(msgspec.Struct, frozen=True, kw_only=True):
         `UNKNOWN` becomes `REJECTED`, as nothing was written.
         """
         outcome = Outcome.REJECTED if self.outcome is Outcome.UNKNOWN else self.outcome
-        return msgspec.structs.replace(self, outcome=outcome, reason=f"selecting it: {self.reason}")
+        return msgspec.structs.replace(self, outcome=outcome, reason=f"select failed: {self.reason}")
 
 
 class AgeProof(enum.Enum):

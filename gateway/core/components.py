@@ -38,7 +38,7 @@ class ComponentKind(enum.StrEnum):
 
 
 class ComponentState(enum.StrEnum):
-    """The state of a component. Only `DEGRADED` and `DOWN` are findings."""
+    """The state of a component. Only `DEGRADED` and `DOWN` are reported as problems."""
 
     OK = "ok"
     STARTING = "starting"  # the first attempt has not ended; down after `stall_ns` without progress
@@ -53,18 +53,21 @@ class ComponentState(enum.StrEnum):
 
 
 class Entrance(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a listener accepts connections, and who uses it. See `gateway.core.client_log`."""
+    """A listener's address and its clients. See `gateway.core.client_log`."""
 
     host: str
     port: int  # as configured
     medium: str = "tcp"  # or tls, udp
     allow: tuple[str, ...] = ()  # networks; empty admits every address
-    clients: dict[str, str] = {}  # current and recent ones, each with the address that it connected to
+    clients: dict[str, str] = {}  # current and recent clients, each with the address that it connected to
     refused: dict[str, str] = {}  # hosts that have tried and were never served, each with the reason
 
 
 class ListenerLoad(msgspec.Struct, frozen=True, kw_only=True):
-    """How full a listener is. It is full at `limit`, unless that is 1 or 2, or when `turned_away` rises."""
+    """The connection load of a listener.
+
+    It is full at `limit`, unless that is 1 or 2, or when `turned_away` rises.
+    """
 
     connections: int
     limit: int
@@ -93,7 +96,7 @@ class Component(msgspec.Struct, frozen=True, kw_only=True):
     # component ids; while one of them fails, a stall here is attributed to it
     depends_on: tuple[str, ...] = ()
     is_blocked: bool = False  # its attempts fail in a dependency; it is ok, and `message` is about it
-    is_vital: bool = False  # only a restart ends a lasting stall or a crash loop of it, so `/livez` fails
+    is_vital: bool = False  # only a restart ends a lasting stall or crash loop, so `/livez` fails
 
     message: str = ""
     """The sentence for `/healthz` while `state` is a finding, if not "<kind> <name> is <state>: <reason>".

@@ -1,4 +1,4 @@
-"""Which changes between the readings of a counter are plausible, and what was counted across the others.
+"""Plausibility rules for consecutive counter readings, and estimates of the count across implausible steps.
 
 The rules use the readings alone, not their rate: a counter may be idle for days and then count in a burst.
 """

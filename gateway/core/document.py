@@ -12,12 +12,12 @@ import msgspec
 
 # Limit (Documents): Size of a document that a map or `where` reads. In segmented messages, an attachment
 # counts as 64 KiB.
-# Beyond: The source refuses it if `where` needs it, or if all its routes have a map. Otherwise it is set
-# aside for the destinations behind a map.
+# Beyond: The source rejects it if `where` needs it, or if all its routes have a map. Otherwise it is
+# dead-lettered for the destinations that use a map.
 DOCUMENT_BYTES_MAX: Final = 16 << 20
 # Limit (Documents): Size of a segmented message with its attachments that a map reads, and of one document
 # in a file with `split: true`. The file itself may have any size.
-# Beyond: As for other documents that a map cannot read. A file with `split: true` is refused.
+# Beyond: As for other documents that a map cannot read. A file with `split: true` is rejected.
 ATTACHED_BYTES_MAX: Final = 64 << 20
 
 
@@ -32,12 +32,12 @@ class NotSeveral(Exception):
 class Document(msgspec.Struct, frozen=True, kw_only=True, repr_omit_defaults=True):
     """One document as it arrived, or as it will be sent. Logs may name it by its digest."""
 
-    type: str  # json, or a type that a driver knows
+    type: str  # json, or a type that a driver provides
     digest: str  # SHA-256 of its bytes, hexadecimal
     size_bytes: int
-    data: bytes | None = None  # None: it is in the spool
+    data: bytes | None = None  # None if the content is in the spool
     spool: str = ""  # its name in the spool
-    received_ns: int = 0  # by the gateway's wall clock; 0 if the gateway made it
+    received_ns: int = 0  # by the gateway's wall clock; 0 if the gateway created the document
 
     @classmethod
     def of(cls, type_: str, data: bytes, *, received_ns: int = 0) -> Document:
@@ -180,7 +180,7 @@ class ShownField(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ShownPart(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Some fields that belong together, such as a segment."""
+    """A group of related fields for display, such as a segment."""
 
     fields: tuple[ShownField, ...]
     title: str = ""  # `PID`

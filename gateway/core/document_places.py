@@ -15,7 +15,9 @@ from gateway.core.pattern import Where
 WILDCARD: Final = "[*]"
 
 ReadPlace: TypeAlias = Callable[[Any, bytes], str | None]
-"""(result of `DocumentKind.look`, the bytes that it parsed) → the field for `DocumentFilter`, or None."""
+"""A function that takes the result of `DocumentKind.look` and the parsed bytes, and returns the field value
+for `DocumentFilter`, or None.
+"""
 
 _decode: Final = msgspec.json.Decoder(list[str | None]).decode
 

@@ -10,5 +10,8 @@ class ResendingIntake(Protocol):
     """A `DocumentIntake` that can send a document again to the destinations that lack it."""
 
     async def resend(self, data: bytes, *, sender: str) -> None:
-        """Accept these bytes again only if a destination refused or discarded them. Raises as `accept`."""
+        """Accept these bytes again only if a destination rejected or discarded them.
+
+        Raises the same exceptions as `accept`.
+        """
         ...

@@ -30,15 +30,15 @@ class ConfirmationFollows(Exception):  # not an error: sending continues with th
     """
 
     def __init__(
-        self, answer: Awaitable[str | None], *, is_stored: Callable[[], bool] = lambda: False
+        self, confirmation: Awaitable[str | None], *, is_stored: Callable[[], bool] = lambda: False
     ) -> None:
-        """`answer` returns and raises what `send` does.
+        """Awaiting `confirmation` returns or raises what `send` would.
 
         `is_stored` is called if the gateway stops or reloads first. It returns True if the destination has
-        stored the document and has not refused it so far. The document then counts as delivered.
+        stored the document and has not rejected it so far. The document then counts as delivered.
         """
-        super().__init__("the confirmation follows")
-        self.answer = answer
+        super().__init__("confirmation pending")
+        self.answer = confirmation
         self.is_stored = is_stored
 
 
@@ -96,7 +96,7 @@ class AcknowledgementMatch(NamedTuple):
     """A sent document that an acknowledgement may refer to."""
 
     is_same_host: bool  # the acknowledgement came from the destination's address
-    is_open: bool  # the document still waits for it
+    is_open: bool  # the document is still waiting for an acknowledgement
     apply: Callable[[], None]
 
 
@@ -180,7 +180,7 @@ class DocumentSource(Protocol):
         ...
 
     async def run(self, intake: DocumentIntake) -> None:
-        """Work until cancelled. After an exception, which is logged, only this source is started again."""
+        """Run until cancelled. An exception is logged and restarts only this source."""
         ...
 
     def close(self) -> None:
@@ -200,7 +200,7 @@ class CountingTransport(Protocol):
 
 @runtime_checkable
 class RefusingSource(Protocol):
-    """A `DocumentSource` that refuses documents itself, before its intake sees them."""
+    """A `DocumentSource` that rejects documents itself, before they reach its intake."""
 
     @property
     def refused(self) -> int:
@@ -226,9 +226,11 @@ class DocumentDestination(Protocol):
     """Sends documents, one at a time."""
 
     async def send(self, document: OutgoingDocument) -> str | None:
-        """Return None once the document has arrived, or the reason if the destination refuses it for good.
+        """Send a document.
 
-        The reason contains no patients' data. Raise `LinkError`, `RemoteProtocolError` or `TimeoutError` to
+        Return None once it has arrived, or the reason if the destination rejects it permanently.
+
+        The reason contains no patient data. Raise `LinkError`, `RemoteProtocolError` or `TimeoutError` to
         have the document sent again later.
         """
         ...
@@ -246,9 +248,10 @@ class OrdersDocuments(Protocol):
     """A `DocumentDestination` that gets several documents at once, some of which must stay in order."""
 
     async def order_keys(self, document: OutgoingDocument) -> OrderKeys:
-        """Return what the document is about. Raises `StorageError`.
+        """Return the ordering keys, which identify what the document is about. Raises `StorageError`.
 
-        It is sent only after all earlier documents with one of these keys are delivered or set aside.
+        The document is sent only after all earlier documents with one of these keys are delivered or
+        dead-lettered.
         """
         ...
 

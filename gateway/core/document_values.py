@@ -26,7 +26,8 @@ class PopulatedValue(NamedTuple):
     place: str  # human-readable field path: `OBX[2]-5.1`
     steps: tuple[Step, ...]  # for patterns
     text: str
-    replaced: Callable[[str], bytes]  # (text) → the document with that text here. May raise ValueError
+    # returns the document with this value replaced by a text; may raise ValueError
+    replaced: Callable[[str], bytes]
 
 
 @runtime_checkable
@@ -65,7 +66,7 @@ class PlacePattern:
     def __init__(self, text: str) -> None:
         """Parse a pattern. Raises ValueError if it is invalid."""
         if not _PLACE.fullmatch(text):
-            raise ValueError("a place such as PID-19, PV1-20..35, NK1-2[2..] or Patient.photo")
+            raise ValueError("a field path such as PID-19, PV1-20..35, NK1-2[2..] or Patient.photo")
         self._steps: Final = [
             _StepPattern(name, _numbers(name), int(position) if position else None, bool(later))
             for name, position, later in _STEPS.findall(text)

@@ -64,7 +64,7 @@ class LinkReport(msgspec.Struct, frozen=True, kw_only=True):
     state: LinkState
     address: str  # the peer's address, or a server's listening address
     reason: str = ""  # why it is not up
-    warning: str = ""  # what is wrong although it is up
+    warning: str = ""  # a problem on a link that is up
     counters: Mapping[str, int] = {}  # additional protocol-specific counters, keyed by human-readable names
     wire: WireCounts = WireCounts()
     connects: int = 0
@@ -279,7 +279,7 @@ class PastValues(Protocol):
     """Runs queries on the history stored in the journal."""
 
     def ask(
-        self, question: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+        self, query: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
         """Run a query in the background and call exactly one of `done` and `failed`, unless it is cancelled.
 

@@ -35,7 +35,7 @@ class GatewayError(Exception):
 
 
 class ConfigError(GatewayError):
-    """The configuration has errors: exit 78, after which systemd does not start the gateway again."""
+    """The configuration is invalid. The process exits with status 78, and systemd does not restart it."""
 
 
 class LinkError(GatewayError):
@@ -47,7 +47,7 @@ class RemoteProtocolError(GatewayError):
 
 
 class LocalProtocolError(GatewayError):
-    """The caller asked a session for something that its protocol forbids: a bug in the driver."""
+    """The caller requested something that the session's protocol forbids: a bug in the driver."""
 
 
 class StorageError(GatewayError):
@@ -59,4 +59,4 @@ class StorageFull(StorageError):
 
 
 class InvariantError(GatewayError):
-    """An impossible state was found. The process stops."""
+    """An internal invariant was violated. The process stops."""

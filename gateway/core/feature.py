@@ -31,7 +31,7 @@ class Files(msgspec.Struct, frozen=True, kw_only=True):
     secret_copies: Mapping[str, str] = {}
     # For each file that is partly secret, `(data: bytes, kinds: Kinds) -> bytes` returns the rest.
     redact: Mapping[str, str] = {}
-    # `(site: Site) -> Iterable[str]`: what a restored configuration needs, and no backup contains.
+    # `(site: Site) -> Iterable[str]`: lists what a restored configuration needs but no backup contains.
     lacking: str = ""
     # `(state: Path) -> Iterable[Path]`: what root deletes outside the state of an installed gateway.
     reset: str = ""
@@ -70,8 +70,8 @@ class Section(msgspec.Struct, frozen=True):
 class Stage(enum.IntEnum):
     """When a service starts. Within a stage, features start after those that they require."""
 
-    BEFORE_LINKS = 1  # before devices are read; it stops last, when no more values come
-    BEFORE_SERVERS = 2  # as soon as devices are read
+    BEFORE_LINKS = 1  # starts before devices are read, and stops last, when no more values arrive
+    BEFORE_SERVERS = 2  # starts as soon as devices are being read
     LAST = 3
 
 
@@ -100,15 +100,15 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     requires: tuple[str, ...] = ()  # the names of the features that it imports
     sections: Mapping[str, Section] = {}  # by key
     compile: str = ""  # a `gateway.pipeline.plan.planners.Planner`, for sites with one of the sections
-    compile_always: bool = False  # for every site
+    compile_always: bool = False  # call `compile` for every site
     services: tuple[ServiceEntry, ...] = ()
     # `(site: Site) -> Iterable[UplinkTopics]`: what it subscribes to. Only for sites with one of `sections`.
     topics: str = ""
     # `(site: Site, state: Path, clock: Clock) -> Iterable[tuple[str, ComponentSettings]]`, by component id:
-    # lets the trial of a configuration change see which components it affects, and test their peers.
+    # lets a configuration change determine which components it affects, and test their peers.
     probes: str = ""
-    # `(state: Path) -> Iterable[tuple[str, bool]]`: the changes that it installs on trial by itself, each
-    # with an identifier and whether it was rolled back.
+    # `(state: Path) -> Iterable[tuple[str, bool]]`: the changes that the feature itself installs pending
+    # confirmation, each with an identifier and whether it was rolled back.
     trials: str = ""
     # For each URL prefix that it owns (`/api/v1/NAME`, `/v1/NAME`): `(ports: Ports) -> Iterable[Route]`.
     routes: Mapping[str, str] = {}

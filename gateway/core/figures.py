@@ -1,4 +1,4 @@
-"""Formats of sizes, durations, times, counts and long texts."""
+"""Formatting of sizes, durations, times, counts and long texts."""
 
 from __future__ import annotations
 
@@ -37,7 +37,10 @@ def count(number: int) -> str:
 
 
 def size(size_bytes: float, *, is_estimate: bool = False) -> str:
-    """Return `0 B` or `1.2 MB`, in decimal units. An estimate has three significant digits at most."""
+    """Format a size in decimal units, such as `0 B` or `1.2 MB`.
+
+    An estimate has at most three significant digits.
+    """
     for unit in ("B", "kB", "MB", "GB", "TB"):
         if size_bytes < 1000 or unit == "TB":
             break
@@ -69,10 +72,10 @@ def local_minute(time_ms: int) -> str:
 
 
 def range_text(low: float | None, high: float | None) -> str:
-    """Format a range as `0 to 10`, `10 at most` or `0 at least`."""
+    """Format a range as `0 to 10`, `at most 10` or `at least 0`."""
     if low is None:
-        return "any number" if high is None else f"{exact(high)} at most"
-    return f"{exact(low)} at least" if high is None else f"{exact(low)} to {exact(high)}"
+        return "any number" if high is None else f"at most {exact(high)}"
+    return f"at least {exact(low)}" if high is None else f"{exact(low)} to {exact(high)}"
 
 
 def counted(number: int, noun: str) -> str:
@@ -92,5 +95,5 @@ def first_few(names: Sequence[str], names_max: int) -> str:
 
 
 def exact(number: float) -> str:
-    """Return a number with all its digits, such as a limit: 1234567, where `:g` gives 1.23457e+06."""
+    """Format a number with all its digits, such as a limit: 1234567, where `:g` gives 1.23457e+06."""
     return str(number) if isinstance(number, int) else f"{number:.15g}"  # 15 digits survive any float

@@ -32,9 +32,9 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
 class FrameLog:
     """A ring buffer of frames. `add` only stores a tuple; `read` formats at most `AT_ONCE_MAX` frames."""
 
-    def __init__(self, words: Words) -> None:
+    def __init__(self, formatter: Words) -> None:
         self.until_ns = 0  # monotonic time at which capturing ends; 0 while it is off
-        self._words: Final = words
+        self._words: Final = formatter
         self._ring: Final[deque[tuple[int, int, Way, tuple[Any, ...]]]] = deque(maxlen=FRAMES_MAX)
         self.last = 0  # number of the newest frame
 
@@ -42,14 +42,14 @@ class FrameLog:
         """Capture frames for `for_ns`, at most 10 minutes; 0 stops capturing."""
         self.until_ns = now_ns + min(for_ns, WATCH_MAX_NS) if for_ns else 0
 
-    def add(self, now_ns: int, way: Way, *details: Any) -> None:
+    def add(self, now_ns: int, direction: Way, *details: Any) -> None:
         """Store a frame if capturing is on.
 
         The extra arguments are later passed unchanged to the formatter.
         """
         if now_ns < self.until_ns:
             self.last += 1
-            self._ring.append((self.last, now_ns, way, details))
+            self._ring.append((self.last, now_ns, direction, details))
 
     def read(self, since: int) -> tuple[list[Frame], int]:
         """Return the frames numbered above `since`, oldest first, and how many such frames were already

@@ -10,23 +10,25 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.components import ListenerLoad
 
 DEDICATED_MAX: Final = 2
-"""A listener for one client, or for a redundant pair, is meant to be occupied."""
+"""Up to this limit, a listener is dedicated to one client or a redundant pair, and is expected to be fully
+occupied.
+"""
 TURNED_AWAY_NS: Final = 30 * NS_PER_S
-"""A listener counts as full for this long after it last turned a connection away."""
+"""A listener counts as full for this long after it last rejected or evicted a connection."""
 
 
 class TableLoad(msgspec.Struct, frozen=True, kw_only=True):
-    """How full a table is that the clients of a server can fill."""
+    """The usage of a server table that clients can fill."""
 
     name: str  # "session table"
     unit: str  # what it holds, in the plural: "sessions"
     used: int
     limit: int
-    turned_away: int = 0  # total of entries refused or evicted for lack of room
+    turned_away: int = 0  # total of entries rejected or evicted because the table was full
 
 
 class ServerLoad(ListenerLoad, frozen=True, kw_only=True):
-    """The load of a listener and of its server's other tables, which are judged by the same rule."""
+    """The load of a listener and of its server's other tables, to which the same rule applies."""
 
     tables: tuple[TableLoad, ...] = ()
 
@@ -51,7 +53,7 @@ class Fullness:
             self._turned_away[table.name] = table.turned_away
 
     def reason(self, load: ListenerLoad, now_ns: int) -> str:
-        """Return the findings for the last sample, or an empty string if there is room."""
+        """Return a description of what is full in the last sample, or an empty string if nothing is."""
         findings = (
             _describe(table, has_turned_away=now_ns < self._full_until_ns.get(table.name, 0))
             for table in _tables(load)

@@ -47,5 +47,5 @@ def fault(line: int, message: str) -> Finding:
     """
     match = _FAULT.fullmatch(message)
     if match is None:
-        return Finding(line=line, found=message, expected="a frame of the standard")
+        return Finding(line=line, found=message, expected="a frame that conforms to the standard")
     return Finding(line=line, place=match["place"] or "", found=match["found"], expected=match["expected"])

@@ -1,4 +1,4 @@
-"""Queries for past values, and their results. The journal answers them."""
+"""History queries and their results. The journal executes the queries."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Wanted: TypeAlias = Callable[[str, str], bool]
 
 
 class Calendar(NamedTuple):
-    """Span boundaries in local time, as windows have them."""
+    """Aggregation interval boundaries in local time, as used by windows."""
 
     every: Every
     zone: tzinfo
@@ -54,7 +54,7 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
     to_ns: int
     every_ns: int | None = None
     calendar: Calendar | None = None  # spans end at its boundaries; `every_ns` is their usual length
-    functions: tuple[FunctionCall, ...] = ()  # their states are in the buckets
+    functions: tuple[FunctionCall, ...] = ()  # aggregate functions; their states are returned in the buckets
     limit: int = 1000  # rows of a page, 1 to `LIMIT_MAX`
     after: str = ""  # cursor: `Page.after` of the previous page
     recorded_from_ns: int = 0  # earliest recording time by the gateway's clock; applies to raw values

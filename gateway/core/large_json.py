@@ -14,7 +14,7 @@ import msgspec
 
 SLICE_BYTES: Final = 64 << 10
 WHOLE_BYTES_MAX: Final = 512 << 10  # a text of this size is decoded in one call
-_RUN_LEVELS: Final = 16  # an item that is nested more deeply is taken apart like a large one
+_RUN_LEVELS: Final = 16  # a more deeply nested item is split like a large one
 # Atomic groups instead of possessive quantifiers on groups, which match wrongly in early 3.11 releases.
 _CHARACTERS: Final = rb'(?>(?:[^"\\]++|\\.)*)'
 _STRING: Final = b'"%b"' % _CHARACTERS
@@ -54,7 +54,7 @@ def _patterns() -> tuple[re.Pattern[bytes], ...]:
 
 
 class _Walker:
-    """Takes a syntactically valid text apart."""
+    """Decodes a syntactically valid JSON text slice by slice."""
 
     def __init__(self, data: bytes, decode: Callable[[bytes], Any]) -> None:
         self._data: Final = data

@@ -12,7 +12,7 @@ FEW: Final = 8
 
 
 class LayoutIndex:
-    """Index of points. Making it takes time for each layout, not for each point."""
+    """An index of points by device and tag. Build time depends on the number of layouts, not of points."""
 
     __slots__ = ("_of_device", "_tables")
 

@@ -16,7 +16,7 @@ class Sample(msgspec.Struct, frozen=True):
 
 
 class Family(msgspec.Struct, frozen=True, kw_only=True):
-    """A metric with its samples. Its name is `gateway_<noun>_<unit>`, and ends in `_total` if it counts."""
+    """A metric with its samples. Its name is `gateway_<noun>_<unit>`, and ends in `_total` for a counter."""
 
     name: str
     help: str
@@ -31,6 +31,6 @@ def check_family(family: Family) -> None:
         if not re.fullmatch(r"[a-zA-Z_][a-zA-Z0-9_]*", name):
             raise ValueError(f"found the name {name!r}, expected letters, digits and underscores")
     if not all(isinstance(text, str) for text in (family.help, *[text for _, text in labels])):
-        raise TypeError(f"{family.name}: the help and the values of labels must be strings")
+        raise TypeError(f"{family.name}: the help text and label values must be strings")
     if not all(isinstance(sample.value, int | float) for sample in family.samples):
-        raise TypeError(f"{family.name}: the values of samples must be numbers")
+        raise TypeError(f"{family.name}: sample values must be numbers")

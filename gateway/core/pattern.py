@@ -33,7 +33,7 @@ class Where:
         return bool(self._wanted)
 
     def takes(self, attributes: Mapping[str, str]) -> bool:
-        """Whether a point with these attributes is selected."""
+        """Return whether a point with these attributes is selected."""
         return all(_takes(attributes.get(name), include, exclude) for name, include, exclude in self._wanted)
 
 

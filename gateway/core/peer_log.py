@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Final
 
-# Limit (Listeners): Log lines in an hour about refused and closed connections, one per peer and reason.
+# Limit (Listeners): Log lines per hour about rejected and closed connections, one per peer and reason.
 # Beyond: Further events are only counted.
 PEERS_MAX: Final = 128
 PERIOD_NS: Final = 3600 * 1_000_000_000

@@ -68,7 +68,7 @@ class CaseCodec(Protocol):
 
     @property
     def DEVICE(self) -> Mapping[str, object]:  # noqa: N802 - implemented by a module constant
-        """Keys of a device on this link, besides `link`."""
+        """The configuration keys of a device on this link, besides `link`."""
         ...
 
     def read_case(self, parts: CompiledLink, given: Mapping[str | int, Given]) -> Reading:
@@ -87,16 +87,16 @@ class AddressingCases(Protocol):
     """A `CaseCodec` for devices whose address depends on their protocol and is never part of a map."""
 
     def device_keys(self, template: Mapping[str, object]) -> Mapping[str, object]:
-        """Keys that a device with this template needs besides `link` and `DEVICE`."""
+        """Return the keys that a device with this template needs besides `link` and `DEVICE`."""
         ...
 
 
 class ImportFormat(msgspec.Struct, frozen=True, kw_only=True):
     """A file format for `gateway import NAME FILE`.
 
-    `read(data, file, **options)` gets the options that were given, by the names of their parameters. It
-    raises `ConfigError` if the file does not have this format.
-    `asks_device`: FILE is the address of a device, which `read` asks; `data` is empty then.
+    `read(data, file, **options)` receives the given options by parameter name. It raises `ConfigError` if the
+    file does not have this format.
+    With `asks_device`, FILE is the address of a device that `read` queries, and `data` is empty.
     """
 
     name: str
@@ -175,18 +175,21 @@ class DriverPlugin:
         return None
 
     def scan(self) -> click.Command | None:
-        """`gateway scan KIND …`: finds devices and their addresses, without writing anything to them.
+        """Return the command `gateway scan KIND …`, which finds devices and their addresses without writing
+        to them.
 
-        The web console offers it if it takes `DIR LINK --out FILE`, which gets a draft of a configuration.
+        The web console offers it if it takes `DIR LINK --out FILE` and writes a draft configuration to FILE.
         """
         return None
 
     def simulate(self) -> click.Command | None:
-        """`gateway simulate KIND …`: simulates devices."""
+        """Return the command `gateway simulate KIND …`, which simulates devices."""
         return None
 
     def site_simulator(self) -> Callable[[Any], Coroutine[Any, Any, None]] | None:
-        """A `gateway.client.simulate.site.SiteSimulator` for this driver's part of `gateway demo plant`."""
+        """Return a `gateway.client.simulate.site.SiteSimulator` for this driver's part of `gateway demo
+        plant`.
+        """
         return None
 
     def validate(self) -> Validate | None:
@@ -202,7 +205,7 @@ class DriverPlugin:
         Raises `ValueError` if a definition is unreadable or missing, or if the driver does not support
         profiles.
         """
-        raise ValueError("its files have no profiles")
+        raise ValueError("this format does not support profiles")
 
     def recognises(self, start: bytes) -> bool:  # noqa: ARG002 - the default recognises nothing
         """Return whether a file with this prefix is certainly for this driver's `validate`, so that KIND can
@@ -211,7 +214,7 @@ class DriverPlugin:
         return False
 
     def command(self) -> click.Command | None:
-        """`gateway KIND …`: further commands for this protocol, usually a group."""
+        """Return the command `gateway KIND …`, usually a group of further commands for this protocol."""
         return None
 
     def import_formats(self) -> Sequence[ImportFormat]:
@@ -219,5 +222,8 @@ class DriverPlugin:
         return ()
 
     def serve_plant(self, plant: Any, port: int) -> ServedPlant | None:  # noqa: ARG002 - 0: any port
-        """Serves the `gateway.client.plant.Plant` of `gateway demo`. Only called for the default driver."""
+        """Return a server for the `gateway.client.plant.Plant` of `gateway demo`.
+
+        Only called for the default driver.
+        """
         return None

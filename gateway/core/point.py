@@ -93,10 +93,10 @@ class TemplatePoints(Sequence[Point]):
     def __getitem__(self, place: int) -> Point: ...
     @overload
     def __getitem__(self, place: slice) -> tuple[Point, ...]: ...
-    def __getitem__(self, place: int | slice) -> Point | tuple[Point, ...]:
-        if isinstance(place, slice):
-            return tuple(TemplatePoints(self._device, self.of_template[place]))
-        return of_device(self.of_template[place], self._device)
+    def __getitem__(self, index: int | slice) -> Point | tuple[Point, ...]:
+        if isinstance(index, slice):
+            return tuple(TemplatePoints(self._device, self.of_template[index]))
+        return of_device(self.of_template[index], self._device)
 
     def __iter__(self) -> Iterator[Point]:
         return (of_device(point, self._device) for point in self.of_template)
@@ -146,19 +146,19 @@ class Layout:
         self.index: Final = _index(self.points, like)
         self.attributes = dict(attributes or {})
         if len(self.index) != len(self.points):
-            raise ValueError(f"layout {device}/{scan}: a tag is in it twice")
+            raise ValueError(f"layout {device}/{scan}: duplicate tag")
 
     def show_as(self, other: Layout) -> None:
         """Copy display texts and attributes from a layout that is otherwise identical."""
         if other is self:
             return
         if [(point.name, point.type) for point in other.points] != [(p.name, p.type) for p in self.points]:
-            raise ValueError(f"{self!r} cannot be shown as {other!r}")
+            raise ValueError(f"{self!r} cannot copy display texts from {other!r}: the points differ")
         self.points, self.attributes = other.points, other.attributes
 
     @property
     def is_inner(self) -> bool:
-        """Whether it exists only for a bridge or a server. Rules do not match it."""
+        """Whether the layout is internal to a bridge or a server. Rules do not match it."""
         return self.device.startswith(INNER)
 
     def __len__(self) -> int:

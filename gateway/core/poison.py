@@ -1,6 +1,6 @@
-"""Turns an unexpected exception into the refusal of the one item that caused it.
+"""Turns an unexpected exception into the rejection of the one item that caused it.
 
-Every loop over documents, messages or stored entries already refuses an item on `ValueError` and continues
+Every loop over documents, messages or stored entries already rejects an item on `ValueError` and continues
 with the next one. `isolated` extends that to all other exceptions, including `RecursionError`, `MemoryError`
 and `OverflowError`.
 """

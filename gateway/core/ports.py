@@ -27,7 +27,7 @@ class Receipt(Protocol):
 
 
 class Sink(Protocol):
-    """Takes the values that drivers read. Called in the event loop; never blocks."""
+    """Receives the values that drivers read. Called in the event loop; never blocks."""
 
     def put(self, batch: Batch) -> Receipt:
         """Number a batch, update the current values, write it to the journal and publish it."""
@@ -38,7 +38,7 @@ class Sink(Protocol):
         ...
 
     def is_blocked(self) -> bool:
-        """Whether the storage is full. Readers then pause, and must not call `put`."""
+        """Return whether the storage is full. Readers then pause, and must not call `put`."""
         ...
 
     def is_hurried(self) -> bool:
@@ -75,10 +75,10 @@ class CommandService(Protocol):
         selection: str = "",
         role: Role | None = None,
     ) -> CommandResult:
-        """Check, audit and execute one command. The result is final.
+        """Validate, audit and execute one command. The result is final.
 
-        `selection` is the id that `select` returned. The command must be for the same point and value.
-        `role` is that of the person who asks; None for a program that the configuration admits.
+        `selection` is the id that `select` returned. The command must be for the same point and value. `role`
+        is the requesting user's role, or None for a program that the configuration allows.
         """
         ...
 
@@ -120,7 +120,7 @@ class Leading(Protocol):
 
 @runtime_checkable
 class CommandListener(Protocol):
-    """A service that receives the results of all commands, whoever sent them."""
+    """A service that receives the results of all commands, from any source."""
 
     def commanded(self, command: Command, result: CommandResult) -> None:
         """Handle the final result of a command that was executed or rejected, from any source."""
@@ -131,7 +131,7 @@ class CommandTarget(Protocol):
     """A driver that executes commands."""
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
-        """Execute one command. The result is final. A refusal by the device is a result, not an exception.
+        """Execute one command. The result is final. A rejection by the device is a result, not an exception.
 
         `on_sent` is called at most once, after the device has confirmed and before the value is read back.
         """
@@ -140,7 +140,7 @@ class CommandTarget(Protocol):
 
 @runtime_checkable
 class JudgingTarget(Protocol):
-    """A driver that knows, without asking the device, which values it cannot accept."""
+    """A driver that can validate a value without contacting the device."""
 
     def value_objection(self, command: Command) -> str:
         """Return why the device cannot accept the value, such as a register overflow, or an empty string if
@@ -151,7 +151,7 @@ class JudgingTarget(Protocol):
 
 @runtime_checkable
 class RoundingTarget(Protocol):
-    """A driver that knows, without asking the device, how it rounds the values that it writes."""
+    """A driver that knows, without contacting the device, how it rounds the values that it writes."""
 
     def written_value(self, device: str, tag: str, value: Value) -> Value:
         """Return what the device would get, in the unit of `value`; None if that is not known in advance.
@@ -166,7 +166,9 @@ class SelectTarget(Protocol):
     """A driver whose devices select a point before they operate it."""
 
     async def select(self, command: Command) -> CommandResult:
-        """Select the point. ACCEPTED: the device has confirmed it. A refusal is a result, not an exception.
+        """Select the point.
+
+        ACCEPTED means that the device has confirmed it. A rejection is a result, not an exception.
 
         The following command has `command.id` as its `selection`, and only its operate request is sent.
         """
@@ -194,7 +196,9 @@ class ServerEventLog(Protocol):
         ...
 
     def frozen(self, point: str) -> Frozen | None:
-        """The last frozen value of a clearable counter (device/tag); None if it was never frozen."""
+        """Return the last frozen value of a resettable counter (device/tag), or None if it was
+        never frozen.
+        """
         ...
 
     async def freeze(self, points: Sequence[str], *, clear: bool) -> Mapping[str, Frozen]:

@@ -63,9 +63,9 @@ def level(quality: Quality) -> Quality:
 
 
 def of_value(quality: Quality) -> Quality:
-    """The quality of the value without its time, for receivers that get no time.
+    """Return the quality of the value alone, for receivers that get no timestamp.
 
-    An unsynchronised clock of the device makes only the time doubtful, not the value.
+    An unsynchronised device clock makes only the time uncertain, not the value.
     """
     if not quality & CLOCK_NOT_SYNCHRONISED:
         return quality
@@ -74,12 +74,12 @@ def of_value(quality: Quality) -> Quality:
 
 
 def is_good(quality: Quality) -> bool:
-    """Whether the level is good."""
+    """Return whether the level is good."""
     return not quality & LEVEL_MASK
 
 
 def is_bad(quality: Quality) -> bool:
-    """Whether the level is bad, so that there is no value."""
+    """Return whether the level is bad, which means that there is no value."""
     return bool(quality & BAD)
 
 
@@ -90,7 +90,7 @@ def worst(first: Quality, second: Quality) -> Quality:
 
 @functools.lru_cache(maxsize=1024)
 def describe(quality: Quality) -> str:
-    """The text that users see: `good`, `bad/comm-lost`, `uncertain/out-of-range+substituted`."""
+    """Format a quality for users: `good`, `bad/comm-lost`, `uncertain/out-of-range+substituted`."""
     reasons = "+".join(name for bit, name in REASON_NAMES.items() if quality & bit)
     name = _LEVEL_NAMES[quality & LEVEL_MASK]
     return f"{name}/{reasons}" if reasons else name
@@ -101,7 +101,7 @@ def parse(text: str) -> Quality:
     name, _, reasons = text.partition("/")
     levels = {label: bits for bits, label in _LEVEL_NAMES.items()}
     if name not in levels:
-        raise ValueError(f"found {text!r}, expected {', '.join(levels)}, and reasons behind a '/'")
+        raise ValueError(f"found {text!r}, expected {', '.join(levels)}, with optional reasons after a '/'")
     reason_bits = {label: bits for bits, label in REASON_NAMES.items()}
     quality = levels[name]
     for reason in reasons.split("+") if reasons else ():

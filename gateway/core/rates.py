@@ -16,11 +16,11 @@ class Rates:
         self._samples: deque[tuple[int, Mapping[str, int]]] = deque(maxlen=RATE_SAMPLES + 1)
 
     def sample(self, now_ns: int, counts: Mapping[str, int]) -> None:
-        """Store the current counters. `now_ns`: monotonic."""
+        """Store the current counters. `now_ns` is monotonic time."""
         self._samples.append((now_ns, counts))
 
     def of(self, name: str) -> float:
-        """Rate of a counter per second; 0 until there are two samples."""
+        """Return a counter's rate per second, or 0 until there are two samples."""
         if len(self._samples) < 2:
             return 0.0
         (first_ns, first), (last_ns, last) = self._samples[0], self._samples[-1]
@@ -35,7 +35,7 @@ class StateTimes:
         self._since: dict[str, tuple[str, int]] = {}
 
     def since_ns(self, name: str, state: str, now_ns: int) -> int:
-        """When `name` was first seen in `state`: `now_ns` if it was unknown or in another state."""
+        """Return when `name` was first seen in `state`, or `now_ns` if it was unknown or in another state."""
         entry = self._since.get(name)
         if entry is None or entry[0] != state:
             entry = self._since[name] = (state, now_ns)

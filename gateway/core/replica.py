@@ -150,22 +150,22 @@ class Replica:
             upto, new = _oldest(new, seen, paths_max)
         return News(sender=self.site, seen=self.seen, after=dict(seen), paths=new, upto=upto)
 
-    def misses(self, news: News) -> bool:
+    def misses(self, update: News) -> bool:
         """Return whether the update depends on changes that this replica lacks, so that it must be resent."""
-        return any(number > self._seen.get(site, 0) for site, number in news.after.items())
+        return any(number > self._seen.get(site, 0) for site, number in update.after.items())
 
-    def merge(self, news: News) -> frozenset[str]:
+    def merge(self, update: News) -> frozenset[str]:
         """Merge an update and return the changed paths.
 
         The update is ignored if earlier changes are missing.
         """
-        if self.misses(news) or not (news.paths or news.is_everything):
+        if self.misses(update) or not (update.paths or update.is_everything):
             return frozenset()
         changed = set()
-        for path, remote_changes in news.paths.items():
+        for path, remote_changes in update.paths.items():
             before = self.changes(path)
             retained = [
-                change for change in before if change in remote_changes or not change.is_in(news.seen)
+                change for change in before if change in remote_changes or not change.is_in(update.seen)
             ]
             new = [
                 change for change in remote_changes if change not in before and not change.is_in(self._seen)
@@ -176,10 +176,10 @@ class Replica:
             if new or len(retained) < len(before):
                 self._paths[path] = _ordered([*retained, *new])
                 changed.add(path)
-        if news.is_everything:
-            changed |= self._drop_missing(news)
-        for site, number in news.seen.items():
-            upto = number if news.upto is None else min(number, news.upto)
+        if update.is_everything:
+            changed |= self._drop_missing(update)
+        for site, number in update.seen.items():
+            upto = number if update.upto is None else min(number, update.upto)
             self._seen[site] = max(upto, self._seen.get(site, 0))
         return frozenset(changed)
 
@@ -201,11 +201,11 @@ class Replica:
         replica.began = since + 1
         return replica
 
-    def _drop_missing(self, news: News) -> set[str]:
+    def _drop_missing(self, update: News) -> set[str]:
         changed_paths = set()
         for path, changes in list(self._paths.items()):
-            new = [change for change in changes if not change.is_in(news.seen)]
-            if path in news.paths or len(new) == len(changes):
+            new = [change for change in changes if not change.is_in(update.seen)]
+            if path in update.paths or len(new) == len(changes):
                 continue
             retained = (
                 tuple([change for change in changes if change in new or change.is_removed]) if new else ()

@@ -19,6 +19,6 @@ class Role(IntEnum):
         return self.name.lower()
 
     @classmethod
-    def of(cls, word: str) -> Role:
+    def of(cls, name: str) -> Role:
         """Return the role with this name. Raises `KeyError`."""
-        return cls[word.upper()]
+        return cls[name.upper()]

@@ -19,18 +19,21 @@ Section_contra = TypeVar("Section_contra", contravariant=True)
 
 
 class ServiceHealth(msgspec.Struct, frozen=True, kw_only=True):
-    """What is wrong with a part of the gateway now. Each text is shown with the name of the part in front."""
+    """The current problems of a part of the gateway.
 
-    reasons: tuple[str, ...] = ()  # why it does not work: `/healthz` answers 503
+    Each text is displayed with the part's name as a prefix.
+    """
+
+    reasons: tuple[str, ...] = ()  # why it does not work; `/healthz` responds with 503
     warnings: tuple[str, ...] = ()  # what needs attention although it works
-    names_itself: bool = False  # the texts already say which part they are about
+    names_itself: bool = False  # the texts already name the part, so no prefix is added
 
 
 class Part(Protocol):
     """A part of the gateway with status, metrics and health. All methods return at once, from memory."""
 
     def health(self) -> ServiceHealth:
-        """What is wrong now."""
+        """Return the current problems and warnings."""
         return HEALTHY
 
     def components(self) -> Iterable[Component]:
@@ -38,19 +41,19 @@ class Part(Protocol):
         return ()
 
     def status(self) -> object:
-        """The object that `/v1/status` shows under its name; None for nothing."""
+        """Return the object that `/v1/status` shows under the part's name, or None to omit it."""
         return None
 
     def summary(self) -> str:
-        """A few words for `systemctl status`; empty for nothing."""
+        """Return a short summary for `systemctl status`, or an empty string to omit it."""
         return ""
 
     def levels(self) -> Iterable[Level]:
-        """How full each queue and buffer is, with its limit."""
+        """Return the depth and limit of each queue and buffer."""
         return ()
 
     def metrics(self) -> Iterable[Family]:
-        """Metrics that do not follow from the status and the levels."""
+        """Return additional metrics that are not derived from `status` or `levels`."""
         return ()
 
     def each_second(self) -> None:
@@ -59,21 +62,28 @@ class Part(Protocol):
 
 
 class Service(Part, Protocol[Section_contra]):
-    """Made, then `start`, any number of `reload`, `stop`. A section is its own part of the configuration."""
+    """A part with a life cycle: construction, `start`, any number of `reload` calls, then `stop`.
+
+    `section` is the service's own part of the configuration.
+    """
 
     async def start(self, section: Section_contra) -> None:
-        """Begin; what works on belongs into a task. Raises, and the gateway runs without the service."""
+        """Start the service. Long-running work belongs in a task.
+
+        If this raises an exception, the gateway runs without the service.
+        """
         ...
 
     async def reload(self, section: Section_contra) -> bool:
-        """Take over another section; False where some of it holds from the next start of the gateway on.
+        """Apply a new section. Return False if some settings only take effect after the gateway restarts.
 
-        Raises, and has changed nothing: the service goes on as it was.
+        If this raises an exception, it must have changed nothing: the service continues with its previous
+        settings.
         """
         ...
 
     async def stop(self) -> None:
-        """End in order, within a second."""
+        """Stop the service gracefully, within a second."""
         ...
 
 
@@ -81,7 +91,10 @@ class KeepsBacklog(Protocol):
     """A service that keeps undelivered data in the journal's directory, which a restart can change."""
 
     def backlog(self) -> Sequence[str]:
-        """Describe each queue that is not empty, without a comma and a space. Called before a stop."""
+        """Return a description of each non-empty queue.
+
+        The descriptions must not contain ", ". Called before a stop.
+        """
         ...
 
     def takes_over(self, directory: str, backlog: Sequence[str]) -> Sequence[str]:

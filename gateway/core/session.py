@@ -9,20 +9,20 @@ EventT = TypeVar("EventT")
 
 
 class Session(Protocol[EventT]):
-    """Bytes and time in, events and bytes out; no I/O, no clock of its own.
+    """A sans-I/O protocol state machine: it receives bytes and the time, and returns events and bytes to
+    send.
 
     `receive` raises `RemoteProtocolError` if the peer violated the protocol beyond repair; the link is then
     closed. A session's own methods raise `LocalProtocolError` if the caller violated it.
-
-    With `ignores_sent = True`, `sent` is never called. This saves a turn of the event loop for each message.
+    With `ignores_sent = True`, `sent` is never called. This saves one event loop iteration per message.
     """
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[EventT]:
-        """Take received bytes, and return their events in order."""
+        """Process received bytes, and return the resulting events in order."""
         ...
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """Bytes to send now. Each item is returned once, and is one datagram over UDP."""
+        """Return the bytes to send now. Each item is returned once, and is one datagram over UDP."""
         ...
 
     def sent(self, now_ns: int) -> list[EventT]:
@@ -34,7 +34,9 @@ class Session(Protocol[EventT]):
         ...
 
     def deadline_ns(self) -> int | None:
-        """Monotonic time at which `on_deadline` must be called; None for never."""
+        """Return the monotonic time at which `on_deadline` must be called, or None if there
+        is no deadline.
+        """
         ...
 
     def on_deadline(self, now_ns: int) -> list[EventT]:

@@ -13,7 +13,7 @@ SINGLE_OVER: Final = float(2**128 - 2**103)  # numbers from this value upwards o
 
 
 def shortest_singles(values: Sequence[float]) -> list[float]:
-    """For each float32 the float with the fewest digits that still means the same float32.
+    """Return, for each float32, the float with the fewest digits that rounds to the same float32.
 
     231.32960510253906 becomes 231.3296, because both have the same 32 bits. All values are tried together
     with seven digits, then the remaining ones with more.
@@ -43,12 +43,14 @@ def shortest_floats(values: Sequence[T]) -> list[T]:
     float_indexes = [index for index, value in enumerate(values) if type(value) is float]
     if not float_indexes:
         return result
-    floats: list[float] = [values[index] for index in float_indexes]  # type: ignore[misc]  # floats, see above
+    # floats, see above
+    floats: list[float] = [values[index] for index in float_indexes]  # type: ignore[misc]
     singles = as_singles(floats)
     for index, value, single, short in zip(
         float_indexes, floats, singles, shortest_singles(singles), strict=True
     ):
-        result[index] = short if value == single else float(f"{value:.12g}")  # type: ignore[assignment]  # as above
+        # as above
+        result[index] = short if value == single else float(f"{value:.12g}")  # type: ignore[assignment]
     return result
 
 

@@ -147,9 +147,9 @@ class FunctionCall(NamedTuple):
         """Parse a text such as `mean` or `percentile(95)`. Raises ValueError."""
         name, bracket, rest = text.strip().partition("(")
         if name not in FUNCTIONS or bool(bracket) is not rest.endswith(")"):
-            raise ValueError(f"found {text.strip()!r}, expected of {', '.join(FUNCTIONS)}")
+            raise ValueError(f"found {text.strip()!r}, expected one of {', '.join(FUNCTIONS)}")
         if name in NEEDS_NUMBER and not bracket:
-            raise ValueError(f"found {name}, expected its number too: {name}(95)")
+            raise ValueError(f"found {name}, expected a numeric argument, such as {name}(95)")
         return cls(name, float(rest[:-1])) if bracket else cls(name)
 
     def __str__(self) -> str:
@@ -226,7 +226,9 @@ def _deviation(state: Any, _argument: float) -> float:
 
 
 def _starts_of(values: Sequence[Any], _times: object, _recorded: object) -> State:
-    """(first, last, starts, whether the span had a value, whether `first` is from before an outage)."""
+    """Return the state (first, last, starts, whether the span had a value, whether `first` is from before an
+    outage).
+    """
     starts = sum([after and not before for before, after in pairwise(values)])
     return values[0], values[-1], starts, True, False
 
@@ -237,7 +239,10 @@ def _starts_joined(older: Any, newer: Any) -> State:
 
 
 def _first_of(values: Sequence[Any], times: Times, recorded: Sequence[Any]) -> State:
-    """(first value read, value held): the second is the result of a span in which none was read."""
+    """Return the state (first value read, value held).
+
+    The second is the result for a span in which no value was read.
+    """
     return recorded[0] if recorded else None, values[0] if times.total else None
 
 
@@ -261,7 +266,7 @@ def _is_still(state: Any, most: float) -> bool:
     return bool(state[1] - state[0] <= most)
 
 
-# Percentiles: how long each value held, of values rounded to some digits
+# Percentiles: the total duration of each distinct value, after rounding
 
 
 def _held_of(values: Sequence[Any], times: Times, _recorded: object) -> State:

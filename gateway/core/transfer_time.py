@@ -10,7 +10,7 @@ from typing import Final
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import RemoteProtocolError
 
-SLOWEST_BYTES_PER_S: Final = 50  # less than a line of 1,200 baud carries
+SLOWEST_BYTES_PER_S: Final = 50  # slower than a 1,200 baud serial line
 # Limit (Devices): Time by which a file, image or buffer of a board, or a file that `gateway probe` reads
 # from an outstation, may fall behind 50 bytes per second.
 # Beyond: The transfer fails.
@@ -26,6 +26,6 @@ def check_progress(size_bytes: int, *, elapsed_s: float) -> None:
     """Raise `RemoteProtocolError` if an unfinished transfer is too far behind the slowest accepted rate."""
     if elapsed_s > BEHIND_S_MAX + size_bytes / SLOWEST_BYTES_PER_S:
         raise RemoteProtocolError(
-            f"a transfer that is too slow: {size_bytes} bytes after {elapsed_s:.0f} s, "
-            f"expected at least {SLOWEST_BYTES_PER_S} bytes per second"
+            f"transfer too slow: {size_bytes} bytes after {elapsed_s:.0f} s, expected at "
+            f"least {SLOWEST_BYTES_PER_S} bytes per second"
         )

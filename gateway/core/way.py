@@ -50,7 +50,7 @@ class Explainer(Protocol):
     """
 
     def read_steps(self, parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
-        """The steps from the tag's bytes in the device to the value that the driver returns."""
+        """Return the steps from the tag's bytes in the device to the value that the driver returns."""
         ...
 
     def held(self, parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:
@@ -60,7 +60,7 @@ class Explainer(Protocol):
     def write_steps(
         self, parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None
     ) -> list[Step]:
-        """The steps from a command's value to the requests that would be sent. Sends nothing.
+        """Return the steps from a command's value to the requests that would be sent. Sends nothing.
 
         `data` is the result of `held`, for writes that depend on the current content of the device.
         """

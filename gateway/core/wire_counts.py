@@ -1,4 +1,4 @@
-"""Counters of a link, which all drivers have in the status."""
+"""The link counters that all drivers report in the status."""
 
 from __future__ import annotations
 

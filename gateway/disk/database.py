@@ -63,10 +63,10 @@ def change(database: sqlite3.Connection) -> Iterator[sqlite3.Connection]:
 
 
 @contextmanager
-def storage_faults(where: object) -> Iterator[None]:
-    """Convert SQLite and OS errors to `StorageError`. `where` names the file in the message."""
+def storage_faults(location: object) -> Iterator[None]:
+    """Convert SQLite and OS errors to `StorageError`. `location` names the file in the message."""
     try:
         yield
     except (sqlite3.Error, OSError) as error:
         is_full = getattr(error, "sqlite_errorcode", None) in _FULL
-        raise (StorageFull if is_full else StorageError)(f"{where}: {error}") from error
+        raise (StorageFull if is_full else StorageError)(f"{location}: {error}") from error

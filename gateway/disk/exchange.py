@@ -20,7 +20,7 @@ def read_or_log(path: Path, size_max: int) -> bytes | None:
     try:
         return read_whole(path, size_max)
     except OSError as error:
-        _log.warning("a file cannot be read", extra={"path": str(path), "reason": error.strerror})
+        _log.warning("cannot read file", extra={"path": str(path), "reason": error.strerror})
         return None
 
 
@@ -33,10 +33,13 @@ def write_whole(folder: Path, name: str, data: bytes, folder_max: int) -> bool:
     try:
         others = sum(entry.stat().st_size for entry in folder.iterdir() if entry not in {path, new})
         if others + len(data) > folder_max:
-            _log.warning("a file has no room", extra={"path": str(path), "bytes_max": folder_max})
+            _log.warning(
+                "cannot write file: folder size limit exceeded",
+                extra={"path": str(path), "bytes_max": folder_max},
+            )
             return False
         replace_file(RealFileSystem(), path, data, by_way_of=new)
     except OSError as error:
-        _log.warning("a file cannot be written", extra={"path": str(path), "reason": error.strerror})
+        _log.warning("cannot write file", extra={"path": str(path), "reason": error.strerror})
         return False
     return True

@@ -60,7 +60,7 @@ class FileSet:
 
     def replace(
         self,
-        home: Path,
+        base_dir: Path,
         files: Mapping[str, bytes | None],
         about: Mapping[str, str] | None = None,
         *,
@@ -73,12 +73,14 @@ class FileSet:
         `secrets` names the files that only their owner may read. Fails while another change is unconfirmed.
         """
         if self.pending() is not None:
-            raise StorageError("another change of the configuration is not confirmed yet")
+            raise StorageError("another configuration change is pending confirmation")
         change = Change(
-            home=str(home.absolute()),
+            home=str(base_dir.absolute()),
             files=tuple(
                 [
-                    ReplacedFile(name=name, before=_read(home / name), after=data, is_secret=name in secrets)
+                    ReplacedFile(
+                        name=name, before=_read(base_dir / name), after=data, is_secret=name in secrets
+                    )
                     for name, data in files.items()
                 ]
             ),
@@ -91,7 +93,7 @@ class FileSet:
         self._record.write(msgspec.msgpack.encode(change))
         try:
             for file in change.files:
-                self._put(home / file.name, file.after, is_secret=file.is_secret)
+                self._put(base_dir / file.name, file.after, is_secret=file.is_secret)
         except StorageError:
             self.put_back()
             raise

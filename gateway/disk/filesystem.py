@@ -214,6 +214,6 @@ class RealFileSystem:
         except OSError as error:
             file.close()
             raise StorageError(
-                f"{path}: another process holds it; only one gateway may use {path.parent}"
+                f"{path}: locked by another process; only one gateway may use {path.parent}"
             ) from error
         return file

@@ -27,10 +27,10 @@ def random_salt() -> int:
 
 
 class Log:
-    """Segments of one lane in one directory.
+    """A durable log: the segments of one lane in one directory.
 
-    `open`, then `start` (or call `step` yourself), then `append`; `close` at the end. Only `segments` may be
-    called from any thread.
+    Call `open`, then `start` (or call `step` yourself), then `append`, and finally `close`. Only `segments`
+    may be called from any thread.
     """
 
     def __init__(
@@ -112,7 +112,7 @@ class Log:
                 raise InvariantError(f"{self._directory}: record {position} of type {kind} after {end}")
             if len(body) > BODY_BYTES_MAX:
                 raise LocalProtocolError(
-                    f"{self._directory}: record of {len(body)} bytes, at most {BODY_BYTES_MAX}"
+                    f"{self._directory}: record of {len(body)} bytes exceeds the limit of {BODY_BYTES_MAX}"
                 )
             end = position
         assert segment is not None
@@ -145,14 +145,14 @@ class Log:
         return self._active
 
     def is_roll_due(self) -> bool:
-        """Whether the segment is full, or there is none."""
+        """Return whether the active segment is full, missing or in another format."""
         active = self._active
         return active is None or active.size >= self._settings.segment_bytes or active.format != self._format
 
-    def roll(self, note: bytes, settled: Callable[[Segment], bytes] | None = None) -> Segment:
+    def roll(self, note: bytes, final_note: Callable[[Segment], bytes] | None = None) -> Segment:
         """Seal the active segment with the owner's `note` in its footer, and start a new one.
 
-        If given, `settled(segment)` computes the final note in the writer thread, once all records are
+        If given, `final_note(segment)` computes the final note in the writer thread, once all records are
         written and `Segment.physical` has their offsets.
         """
         old, footer = self._active, b""
@@ -168,7 +168,7 @@ class Log:
         header = encode_header(new, lane=self._lane, created_ns=self._wall_ns())
         self._segments.append(new)
         self._active = new
-        self.writer.put(Roll(old, footer, new, header, settled), len(footer) + HEADER_BYTES, self.end)
+        self.writer.put(Roll(old, footer, new, header, final_note), len(footer) + HEADER_BYTES, self.end)
         return new
 
     def delete_first(self, before: Callable[[], None] | None = None) -> None:
@@ -186,7 +186,7 @@ class Log:
         """
         at = next(index for index, segment in enumerate(self._segments) if segment is old[0])
         if any(a is not b for a, b in zip(old, self._segments[at:-1], strict=False)):
-            raise InvariantError(f"{self._directory}: {new.name} does not stand for sealed neighbours")
+            raise InvariantError(f"{self._directory}: {new.name} does not replace adjacent sealed segments")
         # One assignment: readers in other threads see all of it or nothing.
         self._segments = [*self._segments[:at], new, *self._segments[at + len(old) :]]
         for segment in old:

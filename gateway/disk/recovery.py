@@ -40,7 +40,8 @@ class Cut(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return (
-            f"{self.segment}: {self.length} bytes cut at byte {self.offset}, torn after record {self.after}"
+            f"{self.segment}: {self.length} bytes truncated at byte {self.offset}, incomplete write after "
+            f"record {self.after}"
         )
 
 
@@ -143,9 +144,7 @@ def _read(
         # No later write exists, so power was lost during the segment's first write.
         file.pwrite(encode_header(segment, lane=0, created_ns=0), 0)
         file.fdatasync()
-        recovered.holes.append(
-            Damage(path.name, 0, HEADER_BYTES, after, after, "the header was never finished")
-        )
+        recovered.holes.append(Damage(path.name, 0, HEADER_BYTES, after, after, "header is incomplete"))
         header = after
     # A segment without a footer stays appendable only if it is the last one and its header is valid.
     segment.sealed = not is_tail or header is None

@@ -15,5 +15,5 @@ def check_room(filesystem: FileSystem, directory: Path, size: int) -> None:
     """Raise `StorageFull` if writing `size` bytes would leave too little free space. May raise `OSError`."""
     free = filesystem.free_bytes(directory)
     if free - size < FREE_BYTES_MIN:
-        needs = f"{size} bytes need room, and {FREE_BYTES_MIN >> 20} MB stay free for measured values"
-        raise StorageFull(f"{directory}: {needs}: found {free >> 20} MB")
+        needs = f"{size} bytes are needed, and {FREE_BYTES_MIN >> 20} MB are reserved for measured values"
+        raise StorageFull(f"{directory}: {needs}: only {free >> 20} MB free")

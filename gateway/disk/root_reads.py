@@ -19,7 +19,9 @@ from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.whole_file import opening_with
 from gateway.disk.gateway_user import GatewayUser
 
-DENIED: Final = "the gateway's user may not read it, and root does not follow that user's links or paths"
+DENIED: Final = (
+    "the gateway's user has no permission to read it, and root does not follow that user's links or paths"
+)
 LINKS_MAX: Final = 40  # as in Linux
 _PACKAGE: Final = Path(__file__).parent.parent  # contains the bundled device maps
 STEP: Final = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC

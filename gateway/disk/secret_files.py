@@ -56,14 +56,14 @@ class SecretFile(msgspec.Struct, frozen=True):
 
 
 _OWN: Final = (
-    SecretFile("users.json", "passwords of users"),
-    SecretFile(TOKENS, "tokens of programs"),
-    SecretFile("credentials", "was set over the console"),
-    SecretFile(SESSIONS, "sessions of the console", is_needed=False),
+    SecretFile("users.json", "user passwords"),
+    SecretFile(TOKENS, "API tokens"),
+    SecretFile("credentials", "credentials set in the console"),
+    SecretFile(SESSIONS, "console sessions", is_needed=False),
     SecretFile(FIRST_CODE, "the code for the first login", is_needed=False),
     SecretFile(CONSOLE_FILES, "the keys of the console's certificate"),
-    SecretFile(CONFIGURATION, "earlier configurations and drafts", is_needed=False),
-    SecretFile(JOBS, "backups and other results of the console", is_needed=False),
+    SecretFile(CONFIGURATION, "previous configurations and drafts", is_needed=False),
+    SecretFile(JOBS, "backups and other results of console jobs", is_needed=False),
     SecretFile(RESTORE_REQUEST, "the passphrase of a backup", is_needed=False),
 )
 

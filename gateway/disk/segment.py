@@ -148,8 +148,8 @@ def read_header(data: bytes, path: Path) -> Position | None:
         return None
     if not FORMAT_MIN <= version <= FORMAT:
         raise StorageError(
-            f"{path}: log format {version}, this program reads {FORMAT_MIN} to {FORMAT}: start the newer "
-            "version again"
+            f"{path}: unsupported log format {version}, this version reads {FORMAT_MIN} to {FORMAT}: start "
+            "the newer version again"
         )
     return epoch, seq
 

@@ -72,7 +72,7 @@ class WholeFile:
             file.close()
         check, _, body = data.partition(b"\n")
         if check != _check(body):
-            raise StorageError(f"{self.path}: is damaged: its checksum is another")
+            raise StorageError(f"{self.path}: is corrupt: checksum mismatch")
         return body
 
     def read_json(self, kind: type[T], *, default: T) -> T:
@@ -81,7 +81,7 @@ class WholeFile:
         try:
             return default if body is None else msgspec.json.decode(body, type=kind)
         except msgspec.MsgspecError as error:
-            raise StorageError(f"{self.path}: is of another version: {error}") from error
+            raise StorageError(f"{self.path}: has an incompatible format: {error}") from error
 
     def write(self, body: bytes) -> None:
         """Replace the contents atomically and durably."""

@@ -217,9 +217,9 @@ class Writer:
         self._deletions.append((path, before))
         self._wake()
 
-    def run_soon(self, errand: Callable[[], None]) -> None:
+    def run_soon(self, job: Callable[[], None]) -> None:
         """Schedule a file operation on the writer thread. It must not raise."""
-        self._errands.append(errand)
+        self._errands.append(job)
         self._wake()
 
     def flush(self) -> None:
@@ -290,7 +290,9 @@ class Writer:
             raise self.failure
         if state is State.FULL:
             waiting = self.bytes_put - self.bytes_durable
-            raise StorageFull(f"{self._directory}: no room for the last {waiting} bytes: free some space")
+            raise StorageFull(
+                f"{self._directory}: no space left for the last {waiting} bytes: free some disk space"
+            )
 
     # Methods for the writer thread.
 
@@ -319,14 +321,12 @@ class Writer:
             return False
         except OSError as error:
             self._fail(
-                StorageError(
-                    f"{self._directory}: {error}: nothing more is written; check the disk, then restart"
-                )
+                StorageError(f"{self._directory}: {error}: writing has stopped; check the disk, then restart")
             )
             return False
         if self.state is State.FULL:
             self.state = State.RUNNING
-            logger.info("journal disk has room again", extra={"directory": str(self._directory)})
+            logger.info("journal disk has free space again", extra={"directory": str(self._directory)})
         return True
 
     def _main(self) -> None:
@@ -378,7 +378,7 @@ class Writer:
             try:
                 self._filesystem.unlink(path)
             except FileNotFoundError:
-                logger.warning("segment was gone already", extra={"path": str(path)})
+                logger.warning("segment was already deleted", extra={"path": str(path)})
             self._deletions.popleft()
             self._is_unlinked = True
 
@@ -470,16 +470,18 @@ class Writer:
                     self._reserved = end + ahead
                 else:
                     self._reserve_bytes = 0  # this file system cannot preallocate
-            has_room = end <= self._reserved
-            if not has_room:
+            is_preallocated = end <= self._reserved
+            if not is_preallocated:
                 file.append(data)
         except OSError as error:
             if error.errno not in NO_ROOM:
                 raise
             if file is not None:
                 self._undo(segment, file, is_new=is_new)
-            raise StorageFull(f"{segment.path}: no room for {len(data)} bytes: free some space") from error
-        if has_room:
+            raise StorageFull(
+                f"{segment.path}: no space left for {len(data)} bytes: free some disk space"
+            ) from error
+        if is_preallocated:
             file.append_durably(data)
         else:
             file.fdatasync()

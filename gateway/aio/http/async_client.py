@@ -40,8 +40,8 @@ class HttpClient:
         Raises `LinkError` if it cannot connect, `NoResponse` if the connection is lost or the response is
         invalid, and `TimeoutError` if the response is not complete `timeout_s` after connecting.
         """
-        was_kept = self._is_reusable()
-        if not was_kept:
+        is_reused = self._is_reusable()
+        if not is_reused:
             self.close()
             receiver = _Receiver(ClientSession(body_bytes_max=self._body_bytes_max))
             self._connection = await self._connect(receiver), receiver
@@ -61,8 +61,8 @@ class HttpClient:
             return response.result()
         self.close()  # a late response must not be taken for that of the next request
         if pump.lost.done():
-            raise NoResponse(f"{self._address}: {pump.lost.result()} before it answered", was_kept=was_kept)
-        raise TimeoutError(f"{self._address}: no answer within {timeout_s:g} s")
+            raise NoResponse(f"{self._address}: {pump.lost.result()} before the response", was_kept=is_reused)
+        raise TimeoutError(f"{self._address}: no response within {timeout_s:g} s")
 
     def close(self) -> None:
         """Close the connection, if any. The next request opens a new one."""
@@ -85,7 +85,7 @@ class _Receiver:
         self.response: asyncio.Future[HttpResponse] = asyncio.get_running_loop().create_future()
 
     def link_up(self) -> None:
-        """Do nothing: the client speaks first."""
+        """Do nothing: the server sends no greeting, and the client sends only requests."""
 
     def link_events(self, events: list[HttpResponse]) -> None:
         """Complete the request in progress."""

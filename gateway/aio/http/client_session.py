@@ -23,7 +23,10 @@ class HttpResponse(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def status_text(self) -> str:
-        """Such as `404 Not Found`. The server's own reason phrase is ignored: it could contain anything."""
+        """The status with its standard phrase, such as `404 Not Found`.
+
+        The server's own phrase is ignored, since it could contain anything.
+        """
         try:
             return f"{self.status} {HTTPStatus(self.status).phrase}"
         except ValueError:
@@ -61,13 +64,14 @@ class ClientSession:
 
     # Session
 
-    def receive(self, data: bytes, now_ns: int, source: object = None) -> list[HttpResponse]:  # noqa: ARG002 - required by the interface
-        """As `Session.receive`."""
+    # required by the interface
+    def receive(self, data: bytes, now_ns: int, source: object = None) -> list[HttpResponse]:  # noqa: ARG002
+        """Parse received bytes and return the completed responses."""
         self._http.receive_data(data)
         return self._events()
 
     def to_send(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - as above
-        """As `Session.to_send`."""
+        """Return the queued request bytes, and clear the queue."""
         queued, self._to_send = self._to_send, []
         return queued
 
@@ -76,7 +80,9 @@ class ClientSession:
         return []
 
     def lost(self, now_ns: int) -> list[HttpResponse]:  # noqa: ARG002 - as above
-        """A response without a length ends with its connection (RFC 9112, 6.3)."""
+        """Return the response that the close completes, if any: one without a length ends with its connection
+        (RFC 9112, 6.3).
+        """
         try:
             self._http.receive_data(b"")
             return self._events()
@@ -102,17 +108,17 @@ class ClientSession:
             try:
                 event = self._http.next_event()
             except h11.RemoteProtocolError as error:
-                raise RemoteProtocolError(f"no HTTP that can be read: {error}") from error
+                raise RemoteProtocolError(f"invalid HTTP response: {error}") from error
             if isinstance(event, h11.Response) and self._http.our_state is h11.IDLE:
                 # A 408 before the connection is closed: it must not count for the next request.
-                raise RemoteProtocolError(f"the answer {event.status_code} that nobody asked for")
+                raise RemoteProtocolError(f"unsolicited response with status {event.status_code}")
             if isinstance(event, h11.Response):
                 self._head, self._body = event, bytearray()
             elif isinstance(event, h11.Data):
                 self._body += event.data
                 if len(self._body) > self._body_bytes_max:
                     self._head, self._body = None, bytearray()
-                    raise RemoteProtocolError(f"an answer of more than {self._body_bytes_max} bytes")
+                    raise RemoteProtocolError(f"response exceeds the limit of {self._body_bytes_max} bytes")
             elif isinstance(event, h11.EndOfMessage) and self._head is not None:
                 responses.append(_response(self._head, bytes(self._body)))
                 self._head, self._body = None, bytearray()

@@ -98,7 +98,7 @@ class ServerSession:
 
     def _check_strictly(self, head: bytes) -> None:
         if len(head) > self._header_bytes_max:
-            raise BadRequest(431, f"header above {self._header_bytes_max} bytes")
+            raise BadRequest(431, f"header exceeds {self._header_bytes_max} bytes")
         if re.search(_LENIENT_SYNTAX, head):
             raise BadRequest(400, "obsolete syntax or a control character in the header")
 
