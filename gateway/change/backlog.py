@@ -61,6 +61,6 @@ def _refusal(waiting: list[str]) -> str:
     if not waiting:
         return ""
     return (
-        f"a new `journal: directory` would abandon {', '.join(waiting)}:"
-        " wait for the delivery, or stop the gateway and move the directory"
+        f"changing `journal: directory` would abandon {', '.join(waiting)}: wait for delivery to finish, or "
+        "stop the gateway and move the directory"
     )

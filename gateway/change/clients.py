@@ -29,7 +29,7 @@ def _obstacle(client: str, dialled: str, before: Entrance, now: Entrance, *, has
     if client in now.clients and client not in now.refused:
         return ""
     if before.port not in {0, now.port}:
-        return f"the port has moved from {before.port} to {now.port}"
+        return f"the port has changed from {before.port} to {now.port}"
     if before.medium != now.medium:
         return f"it used {before.medium}, and the server now expects {now.medium}"
     if now.host != before.host and not _accepts(now.host, dialled or before.host):

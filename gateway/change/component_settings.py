@@ -42,7 +42,7 @@ def component_settings(site: Site, state: Path, clock: Clock) -> dict[str, Compo
                 entries = feature.load(feature.declared.probes)(site, state, clock)
                 settings |= {key: ComponentSettings(*entry) for key, entry in entries}
             except Exception:  # noqa: BLE001 - a feature must not prevent every configuration change
-                _log.exception("a feature fails to list its probes", extra={"feature": feature.name})
+                _log.exception("feature failed to list its probes", extra={"feature": feature.name})
     return settings
 
 

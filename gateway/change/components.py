@@ -42,7 +42,7 @@ class ComponentComparison:
             successors = self._successors(key, old)
             is_console_missing = key == CONSOLE and not successors and self._now.reports_console
             if is_console_missing and old.state == "ok" and subject_of(key) not in waived:
-                yield Finding((subject_of(key),), "the console does not run")
+                yield Finding((subject_of(key),), "the console is not running")
             subjects = tuple(map(subject_of, successors))
             if successors and not any(subject in waived for subject in subjects):
                 errors = [self._fault(successor, old) for successor in successors]
@@ -54,9 +54,9 @@ class ComponentComparison:
             if subject_of(key) in waived:
                 continue
             if _is_proxy(key) and new.reach is Reach.FAILED and had_path:
-                yield Finding((subject_of(key),), f"{subject_of(key)} fails: {new.reach_error}")
+                yield Finding((subject_of(key),), f"{subject_of(key)} is failing: {new.reach_error}")
             elif _kind_of(key) == "task":
-                yield Finding((subject_of(key),), f"{subject_of(key)} crashes: {new.reason}")
+                yield Finding((subject_of(key),), f"{subject_of(key)} is crashing: {new.reason}")
 
     def awaited(self) -> Iterator[Finding]:
         """Yield the changed components and devices whose first attempt has not ended."""
@@ -108,7 +108,7 @@ class ComponentComparison:
         if new.state in {"down", "starting"} or (is_degraded and self._is_affected(old, new)):
             return f"is {new.state}: {new.reason}" if new.reason else f"is {new.state}"
         if _is_failing(kind, new):
-            return f"fails: {new.reason}"
+            return f"is failing: {new.reason}"
         return self._path_fault(key, old, new) or self._route_fault(key, old, new)
 
     def _path_fault(self, key: str, old: ComponentSnapshot, new: ComponentSnapshot) -> str:
@@ -130,7 +130,7 @@ class ComponentComparison:
         arrived = sum(count for name, count in self._progress.items() if _kind_of(name) == "source")
         share = min(1.0, old.progress / earlier) if earlier else 0.0
         if new.state == "ok" and _has_changed(old, new) and share * arrived >= EXPECTED_DOCUMENTS_MIN:
-            return f"got none of the last {arrived:,} documents"
+            return f"received none of the last {arrived:,} documents"
         return ""
 
     def _client_fault(self, old: ComponentSnapshot, successors: list[str]) -> str:
@@ -140,7 +140,7 @@ class ComponentComparison:
         entrances = [server.entrance for server in servers if server.entrance is not None]
         has_changed = any(server.settings != old.settings for server in servers)
         clients = list(shut_out(old.entrance, entrances, has_changed=has_changed))
-        return f"shuts out {first_few(clients)}" if clients else ""
+        return f"locks out {first_few(clients)}" if clients else ""
 
 
 def _kind_of(key: str) -> str:

@@ -31,7 +31,9 @@ def read_trials(filesystem: FileSystem, state: Path) -> Trials:
         try:
             outcomes.update(trials)
         except Exception as error:  # noqa: BLE001 - a feature's failure must not stop the caller
-            _log.error("cannot read which change is on trial", extra={"reason": str(error)})
+            _log.error(
+                "cannot read which configuration change is pending confirmation", extra={"reason": str(error)}
+            )
     return Trials(
         open=next((name for name, is_rolled_back in outcomes.items() if not is_rolled_back), ""),
         rolled_back=frozenset(name for name, is_rolled_back in outcomes.items() if is_rolled_back),

@@ -21,8 +21,8 @@ from gateway.disk.state_directory import LOCK
 
 _log = logging.getLogger("gateway.configuration")
 
-INTERRUPTED: Final = "the gateway stopped before the change was kept"
-_START_INTERRUPTED: Final = "it stopped during the start"
+INTERRUPTED: Final = "the gateway stopped before the change was committed"
+_START_INTERRUPTED: Final = "it stopped during startup"
 _FAILURE_CHARACTERS_MAX: Final = 500
 
 
@@ -47,15 +47,15 @@ def prepare_start(state: Path, filesystem: FileSystem | None = None) -> Startup:
         return Startup()
 
 
-def record_start_failure(state: Path, trial: TrialState, reason: str) -> None:
+def record_start_failure(state: Path, pending: TrialState, reason: str) -> None:
     """Store the reason why the start with the new configuration failed, for the next start."""
     reason = reason.partition("\n")[0][:_FAILURE_CHARACTERS_MAX]
-    _log.error("the gateway cannot start with the new configuration", extra={"reason": reason})
-    trial.start_failure = reason
+    _log.error("cannot start with the new configuration", extra={"reason": reason})
+    pending.start_failure = reason
     try:
-        TrialRecord(RealFileSystem(), state).save_restart(trial)
+        TrialRecord(RealFileSystem(), state).save_restart(pending)
     except StorageError as error:  # the next start rolls back without the reason
-        _log.error("cannot store why the start failed", extra={"reason": str(error)})
+        _log.error("cannot save the reason for the failed start", extra={"reason": str(error)})
 
 
 def _prepare(record: TrialRecord) -> Startup:
@@ -64,7 +64,7 @@ def _prepare(record: TrialRecord) -> Startup:
         if pending is not None and not pending.is_start_attempted:
             return _begin_trial_start(record, pending)
     except StorageError as error:  # a start that is not recorded could fail forever
-        _log.error("cannot try the new configuration", extra={"reason": str(error)})
+        _log.error("cannot test the new configuration", extra={"reason": str(error)})
         pending = None
     if pending is None:
         record.roll_back(INTERRUPTED)

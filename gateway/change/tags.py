@@ -21,9 +21,9 @@ def tag_findings(before: Baseline, now: GatewaySnapshot, waived: Collection[str]
     if len(lost) > len(recovered):
         good_before = len(before.good & now.tags)
         good_now = good_before - len(lost) + len(recovered)
-        yield _about(lost, f"{good_now:,} tags are good, {good_before:,} were before; not good: {_few(lost)}")
+        yield _about(lost, f"{good_now:,} tags are good, down from {good_before:,}; not good: {_few(lost)}")
     elif before.good and bad and not now.good:
-        yield _about(bad, f"no tag is good, {len(before.good):,} were before")
+        yield _about(bad, f"no tags are good, down from {len(before.good):,}")
     elif replacements := _bad_replacements(before, now, bad):
         text = f"good tags were replaced by tags that are not good: {_few(replacements)}"
         yield _about(replacements, text)
@@ -31,7 +31,7 @@ def tag_findings(before: Baseline, now: GatewaySnapshot, waived: Collection[str]
         for name, device in now.devices.items():
             was_ok = name in before.devices and before.devices[name].state == "ok"
             if was_ok and device.state == "demoted" and name not in ignored:
-                yield Finding((f"device {name}",), f"device {name} does not respond")
+                yield Finding((f"device {name}",), f"device {name} is not responding")
 
 
 def _bad_replacements(before: Baseline, now: GatewaySnapshot, bad: frozenset[str]) -> frozenset[str]:

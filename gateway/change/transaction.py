@@ -149,13 +149,15 @@ class Transaction:
         """Raise `TransactionConflict` if a change is pending confirmation."""
         if self._state is not None:
             raise TransactionConflict(
-                f"a change by {self._state.by} is on trial: keep it or roll it back first"
+                f"a change by {self._state.by} is pending confirmation: confirm it or roll it back first"
             )
 
     def require_open(self) -> TrialState:
         """Return the undecided change, or raise `TransactionConflict`."""
         if self._state is None or self._phase in {_Phase.KEEPING, _Phase.ROLLING_BACK}:
-            raise TransactionConflict("no configuration is on trial: it has been kept or rolled back")
+            raise TransactionConflict(
+                "no configuration is pending confirmation: it has already been confirmed or rolled back"
+            )
         return self._state
 
     async def begin(
@@ -216,7 +218,7 @@ class Transaction:
         state = self.require_open()
         state.is_confirmed, state.without = True, state.without | frozenset(without)
         state.is_forced |= is_forced
-        _log.info("the configuration is confirmed", extra={"by": by})
+        _log.info("configuration confirmed", extra={"by": by})
         self._wake.set()
         if self._phase is _Phase.RESTARTING:  # a manual restart may come first, and then tests the change
             await self._ports.worker.run(partial(self._ports.record.save_restart, state))
@@ -259,10 +261,12 @@ class Transaction:
             self._state = None
             raise
         facts = {"by": state.by, "why": state.why, "confirm_s": state.confirm_s}
-        _log.warning("a new configuration is on trial", extra=facts)
+        _log.warning("new configuration applied, pending confirmation", extra=facts)
         if errors := await ports.reload():
-            await self._roll_back("the gateway refused it")
-            raise ReloadRefused(f"the gateway refused it, and uses the previous configuration: {errors[0]}")
+            await self._roll_back("the gateway rejected it")
+            raise ReloadRefused(
+                f"the gateway rejected the new configuration and is using the previous one: {errors[0]}"
+            )
         if reason and ports.is_journal_moved():
             await self._roll_back(reason)
             raise ReloadRefused(reason)
@@ -293,14 +297,14 @@ class Transaction:
             self._is_restarting = False
             await self._roll_back(f"the restart could not be prepared: {error}")
             return
-        _log.warning("restarting to try the new configuration", extra={"for": ", ".join(state.restart_for)})
+        _log.warning("restarting to test the new configuration", extra={"for": ", ".join(state.restart_for)})
         self._ports.restart()
 
     async def _observe_after_restart(self, state: TrialState) -> None:
         try:
             await self._ports.worker.run(self._ports.record.clear_restart)
         except StorageError as error:  # it is marked as attempted, so it allows no second start
-            _log.error("cannot record that the start has succeeded", extra={"reason": str(error)})
+            _log.error("cannot record the successful start", extra={"reason": str(error)})
         await self._observe(state)
 
     async def _observe(self, state: TrialState) -> None:
@@ -308,7 +312,7 @@ class Transaction:
             reason = await self._await_decision(state)
         except Exception:  # an unobserved change must not stay
             if self._is_in(state, _Phase.OBSERVING):
-                await self._roll_back("it could not be observed: see the log")
+                await self._roll_back("its health could not be monitored: see the log")
             raise
         if self._is_in(state, _Phase.OBSERVING):
             await (self._roll_back(reason) if reason else self._keep(state))
@@ -344,26 +348,28 @@ class Transaction:
         if overdue_s < 0:
             return ""
         if not state.is_confirmed:
-            return "; ".join(("nobody confirmed it", *verdict.reasons))
+            return "; ".join(("it was not confirmed in time", *verdict.reasons))
         if verdict.reasons or overdue_s < PATIENCE_S_MIN:  # first attempts may outlast a short deadline
             return verdict.fault
-        return "; ".join(verdict.awaited) or "the gateway did not settle"
+        return "; ".join(verdict.awaited) or "the gateway did not become healthy in time"
 
     async def _keep(self, state: TrialState) -> None:
         self._phase = _Phase.KEEPING
-        await self._retry(self._ports.record.keep, "cannot record that the configuration is kept")
-        _log.info("the new configuration is kept", extra={"by": state.by})
+        await self._retry(self._ports.record.keep, "cannot commit the new configuration")
+        _log.info("new configuration committed", extra={"by": state.by})
         try:
             await self._ports.worker.run(partial(self._ports.kept, state))
         except StorageError as error:
-            _log.error("cannot store the revision of the configuration", extra={"reason": str(error)})
+            _log.error("cannot save the configuration revision", extra={"reason": str(error)})
         finally:
             self._state = None
 
-    async def _roll_back(self, why: str) -> None:
+    async def _roll_back(self, reason: str) -> None:
         ports, state = self._ports, self._state
         self._phase = _Phase.ROLLING_BACK
-        await self._retry(partial(ports.record.roll_back, why), "cannot restore the previous configuration")
+        await self._retry(
+            partial(ports.record.roll_back, reason), "cannot restore the previous configuration"
+        )
         errors = await ports.reload()
         has_restarted = state is not None and state.is_start_attempted
         if has_restarted and not errors and ports.restart_pending():

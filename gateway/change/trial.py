@@ -79,10 +79,10 @@ class Trial:
         passed_s, self._seen_s = now_s - self._seen_s, now_s
         if snapshot is None:
             return self._unhealthy(
-                passed_s, [Finding((), absence or "the gateway does not run")], may_be_outside=False
+                passed_s, [Finding((), absence or "the gateway is not running")], may_be_outside=False
             )
         if self._run not in {"", snapshot.run}:
-            return Verdict(Outcome.ROLL_BACK, ("the gateway ended and was started again",))
+            return Verdict(Outcome.ROLL_BACK, ("the gateway stopped and was restarted",))
         self._observe(now_s, snapshot)
         components = ComponentComparison(self._baseline, snapshot, self._progress)
         if findings := list(self._findings(now_s, snapshot, components)):

@@ -72,13 +72,14 @@ class TrialRecord:
         """The file that `save_restart` writes."""
         return self._restart.path
 
-    def save_restart(self, trial: TrialState) -> None:
+    def save_restart(self, state: TrialState) -> None:
         """Store the transaction state for the next start."""
-        self._restart.write(msgspec.json.encode(trial))
+        self._restart.write(msgspec.json.encode(state))
 
     def load_restart(self) -> TrialState | None:
         """Return the stored transaction state if it belongs to the pending change, otherwise None."""
-        change, state = self.files.pending(), self._restart.read_json(TrialState | None, default=None)  # type: ignore[arg-type]  # a union is no class
+        # a union is no class
+        change, state = self.files.pending(), self._restart.read_json(TrialState | None, default=None)  # type: ignore[arg-type]
         if change is None or state is None or change.about != state.about():
             return None
         return state
@@ -96,7 +97,7 @@ class TrialRecord:
         self.clear_restart()
         self._remove(self._reverted.path)
 
-    def roll_back(self, why: str) -> Reverted | None:
+    def roll_back(self, reason: str) -> Reverted | None:
         """Restore the previous files. Return None if no change is pending."""
         change = self.files.pending()
         if change is None:
@@ -105,8 +106,8 @@ class TrialRecord:
         self.clear_restart()
         edited_copies = self.files.put_back()
         by, applied_ms = change.about.get("by", ""), int(change.about.get("applied_ms", "0"))
-        reverted = Reverted(by=by, why=why, applied_ms=applied_ms, aside=edited_copies)
-        facts = {"reason": why, "changed_by": by, "kept_aside": ", ".join(edited_copies) or "nothing"}
+        reverted = Reverted(by=by, why=reason, applied_ms=applied_ms, aside=edited_copies)
+        facts = {"reason": reason, "changed_by": by, "kept_aside": ", ".join(edited_copies) or "nothing"}
         _log.warning("rolled back to the previous configuration", extra=facts)
         self._reverted.write(msgspec.json.encode(reverted))
         return reverted
@@ -123,4 +124,4 @@ class TrialRecord:
         except FileNotFoundError:
             pass
         except OSError as error:
-            raise StorageError(f"{path}: cannot be removed: {error.strerror or error}") from error
+            raise StorageError(f"{path}: cannot remove: {error.strerror or error}") from error

@@ -38,7 +38,7 @@ class UplinkComparison:
             if uplink.trouble:
                 yield Finding((subject,), f"{subject} is not connected: {uplink.trouble}")
             elif is_stuck or (is_new_run and not uplink.acknowledged):
-                yield Finding((subject,), f"{subject} delivers no values")
+                yield Finding((subject,), f"{subject} is not delivering values")
 
     def awaited(self, since_s: float, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[Finding]:
         """Yield the busy uplinks that have had no acknowledgement since that time."""

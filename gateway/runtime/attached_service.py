@@ -84,7 +84,7 @@ class AttachedService(Part):
         except Exception as error:
             if kind.is_vital:
                 raise
-            self._fault = f"does not run: {self._report('cannot be made', error)}"
+            self._fault = f"not running: {self._report('could not be created', error)}"
         service: object = self.service
         self._listener: Final = service if isinstance(service, CommandListener) else None
 
@@ -106,7 +106,7 @@ class AttachedService(Part):
             if not self.kind.installed_feature:
                 raise
             self._is_connected = False
-            self._fault = f"receives no values: {self._report('cannot subscribe to values', error)}"
+            self._fault = f"not receiving values: {self._report('cannot subscribe to values', error)}"
             return ()
         self._is_connected = True
         return subscriptions
@@ -116,16 +116,14 @@ class AttachedService(Part):
         if self.service is None:
             return
         if self._lacks_values(section):
-            self._fault = (
-                self._fault or "does not run: it is told of values from the next new configuration on"
-            )
+            self._fault = self._fault or "not running: it starts with the next configuration change"
             return
         try:
             await self._call(self.service.start(_unless_failed(section)))
         except Exception as error:
             if self.kind.is_vital:
                 raise
-            self._fault = f"does not run: {self._report('cannot start', error)}"
+            self._fault = f"not running: {self._report('cannot start', error)}"
         else:
             self._runs_with(section)
 
@@ -154,8 +152,11 @@ class AttachedService(Part):
             is_complete = await self._call(self.service.reload(_unless_failed(section)))
         # the service keeps its old configuration, and the others still reload
         except Exception as error:  # noqa: BLE001
-            reason = self._report("does not take over its new configuration", error)
-            self._fault = f"goes on as before, its new configuration is not taken over: {reason}"
+            reason = self._report("failed to apply its new configuration", error)
+            self._fault = (
+                "still running with its previous configuration, because the new one could not be "
+                f"applied: {reason}"
+            )
             return True
         if is_complete:
             self._runs_with(section)
@@ -167,7 +168,7 @@ class AttachedService(Part):
         try:
             await _contained(self.service.stop(), STOP_S)
         except Exception as error:  # noqa: BLE001 - the other services must still stop cleanly
-            self._report("does not end in order", error)
+            self._report("did not stop cleanly", error)
 
     def commanded(self, command: Command, result: CommandResult) -> None:
         """Pass a command's result on, if the service is a `CommandListener`."""
@@ -175,7 +176,7 @@ class AttachedService(Part):
         if listener is None or not self.is_running:
             return
         if self.kind.installed_feature:
-            self.ask("reaction to a command", lambda: listener.commanded(command, result), None)
+            self.ask("command handler", lambda: listener.commanded(command, result), None)
         else:
             listener.commanded(command, result)
 
@@ -198,9 +199,7 @@ class AttachedService(Part):
         if service is None or not self.is_running:
             return ServiceHealth(reasons=(self._fault,)) if self._fault else HEALTHY
         health = self.ask("health", lambda: self._checked(service.health(), ServiceHealth), HEALTHY)
-        failures = [
-            f"does not tell its {operation}: {reason}" for operation, reason in self._failures.items()
-        ]
+        failures = [f"{operation} call failed: {reason}" for operation, reason in self._failures.items()]
         errors = [*([self._fault] if self._fault else []), *failures]
         if health.names_itself:
             errors = [f"{self.kind.name}: {error}" for error in errors]
@@ -263,7 +262,7 @@ class AttachedService(Part):
             reason = f"{type(error).__name__}: {error}"
             if self._failures.get(operation) != reason:
                 self._failures[operation] = reason
-                _log.error("a service fails to tell of itself", extra=self._facts(), exc_info=error)
+                _log.error("service call failed", extra=self._facts(), exc_info=error)
             return fallback
         if self._failures:
             self._failures.pop(operation, None)
@@ -297,7 +296,7 @@ class AttachedService(Part):
         is_known = isinstance(error, GatewayError | OSError)
         reason = str(error) if is_known and str(error) else f"{type(error).__name__}: {error}".rstrip(": ")
         _log.error(
-            f"a service {failure}",
+            f"service {failure}",
             extra={**self._facts(), "reason": reason},
             exc_info=None if is_known else error,
         )
@@ -341,7 +340,7 @@ class _GuardedSubscriber:
         self._service: Final = service
 
     def offer(self, batch: Batch, stream: str) -> None:
-        self._service.ask("reaction to values", lambda: self._subscriber.offer(batch, stream), None)
+        self._service.ask("value handler", lambda: self._subscriber.offer(batch, stream), None)
 
 
 def _unless_failed(section: Any) -> Any:

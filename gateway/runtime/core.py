@@ -77,7 +77,7 @@ class Core:
         """
         opened = audit.open(clock.wall_ns())
         for problem in opened.problems:
-            _log.warning("audit file", extra={"found": problem})
+            _log.warning("problem in the audit file", extra={"found": problem})
         launch, filesystem = supervisor.launch, store.filesystem
         self._clock: Final = clock
         self._fail: Final = fail
@@ -249,5 +249,5 @@ class Core:
             self.hub.on_deadline(now_ns)
         # fatal: the timer is not rearmed, so deferred changes would never be sent
         except Exception as error:  # noqa: BLE001
-            _log.exception("heartbeats and held back changes cannot be sent")
+            _log.exception("cannot send heartbeats and deferred changes")
             self._fail(error)

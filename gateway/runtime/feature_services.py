@@ -67,4 +67,4 @@ def _create(feature: InstalledFeature, entry: ServiceEntry, ports: Ports) -> Ser
 
 
 def _refuse(entry: ServiceEntry, _ports: Ports) -> Service[Any]:
-    raise GatewayError(f"the name '{entry.name}' belongs to another part of the gateway")
+    raise GatewayError(f"the name '{entry.name}' is already used by another part of the gateway")

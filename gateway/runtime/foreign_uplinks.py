@@ -81,7 +81,7 @@ class GuardedUplink:
         if not self._faults:
             return report
         method, message = next(iter(self._faults.items()))
-        reason = f"its kind, {self._spec.kind}, fails at {method}: {message}"
+        reason = f"the {self._spec.kind} plug-in failed in {method}: {message}"
         return UplinkReport(state=LinkState.DOWN, address=report.address, reason=reason, refusal=reason)
 
     def levels(self) -> tuple[Level, ...]:
@@ -94,7 +94,7 @@ class GuardedUplink:
         Raise `LinkError` if it does not support documents.
         """
         if not isinstance(self._uplink, TakesDocuments):
-            raise LinkError(f"uplinks of kind {self._spec.kind} take no documents")
+            raise LinkError(f"uplinks of kind {self._spec.kind} do not support documents")
         return await self._uplink.publish_document(topic, payload)
 
     def _checked_report(self) -> UplinkReport:
@@ -108,7 +108,7 @@ class GuardedUplink:
         for level in levels:
             if len(level.labels) + 1 != len(level.bound.labels):
                 expected = (
-                    f"a label for each of {level.bound.labels} behind the first, which names the uplink"
+                    f"a label for each of {level.bound.labels} except the first, which names the uplink"
                 )
                 raise ValueError(f"{level.bound.noun}: found {level.labels}, expected {expected}")
         return levels
@@ -122,7 +122,7 @@ class GuardedUplink:
             if self._faults.get(method) != message:
                 self._faults[method] = message
                 facts = {"uplink": self._spec.name, "kind": self._spec.kind, "asked": method}
-                _log.error("uplink fails where it must not", extra=facts, exc_info=error)
+                _log.error("uplink plug-in raised an unexpected exception", extra=facts, exc_info=error)
             return otherwise
         if self._faults:
             self._faults.pop(method, None)

@@ -73,13 +73,13 @@ class FoundTagsWriter:
         except ConfigError as error:
             messages = error.errors if isinstance(error, ConfigErrors) else (str(error),)
             for message in messages:
-                _log.error("found tags are not taken over", extra={"device": device, "fault": message})
+                _log.error("discovered tags rejected", extra={"device": device, "fault": message})
         except OSError as error:
             reason = f"{error.filename or self._state}: {error.strerror or error}"
-            _log.error("found tags cannot be written down", extra={"device": device, "reason": reason})
+            _log.error("cannot save the discovered tags", extra={"device": device, "reason": reason})
         else:
             if written:
-                _log.info("tags were found", extra={"device": device, "tags": written})
+                _log.info("tags discovered", extra={"device": device, "tags": written})
                 times_ns.append(self._clock.monotonic_ns())
                 self._reload()
 
@@ -97,7 +97,8 @@ class FoundTagsWriter:
         # an edit may be incomplete, so only the operator may trigger that reload
         if not self._is_as_loaded():
             _log.warning(
-                "found tags wait for a reload, as the configuration on disk was changed",
+                "discovered tags are deferred until the next reload, because the configuration on disk "
+                "has changed",
                 extra={"device": device},
             )
             return ""
@@ -105,7 +106,7 @@ class FoundTagsWriter:
         self._filesystem.make_directory(path.parent)
         replace_file(self._filesystem, path, data, by_way_of=path.with_suffix(".new"))
         return (
-            f"{len(discovered.tags)}, and {len(discovered.gone)} that are gone"
+            f"{len(discovered.tags)}, and {len(discovered.gone)} that no longer exist"
             if discovered.gone
             else str(len(discovered.tags))
         )

@@ -31,7 +31,7 @@ class LeftBehind(Part):
         try:
             self._stored = msgspec.json.decode(file.read() or b"{}", type=dict[str, str])
         except (StorageError, msgspec.DecodeError) as error:
-            _log.error("cannot read what waited at the last stop", extra={"reason": str(error)})
+            _log.error("cannot read the backlog recorded at the last shutdown", extra={"reason": str(error)})
         self.elsewhere: Final[dict[str, str]] = {}
         for directory, waiting in self._stored.items():
             if directory != self._journal and Path(directory).is_dir():
@@ -58,4 +58,4 @@ class LeftBehind(Part):
         try:
             self._file.write(msgspec.json.encode(backlogs))
         except StorageError as error:
-            _log.warning("cannot store what waits in the journal", extra={"reason": str(error)})
+            _log.warning("cannot record the journal's backlog", extra={"reason": str(error)})

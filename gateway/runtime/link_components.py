@@ -74,5 +74,5 @@ def _load(levels: Iterable[Level]) -> ListenerLoad | None:
 
 
 def _describe(device: DeviceReport) -> str:
-    problem = "does not respond" if device.state == "demoted" else "lacks some values"
+    problem = "is not responding" if device.state == "demoted" else "is missing some values"
     return f"device {device.name} {problem}" + (f" ({device.reason})" if device.reason else "")

@@ -23,7 +23,9 @@ def effective_report(report: LinkReport, qualities: Iterable[Quality | tuple[Qua
             return report
         devices.append(device)
     if all(device.state == "demoted" for device in devices):
-        return _with_state(report, LinkState.DOWN, "connected, but no device responds", devices[0].reason)
+        return _with_state(
+            report, LinkState.DOWN, "connected, but no device is responding", devices[0].reason
+        )
     is_lost = False
     for quality in qualities:
         for bits in set(quality) if isinstance(quality, tuple) else (quality,):

@@ -147,8 +147,8 @@ class Links(Part):
             driver: object = parts.make_driver(sink=sink, clock=self._clock)
         # one failing driver must not stop the others; the traceback is logged
         except Exception as error:  # noqa: BLE001
-            _log.exception("driver cannot be made", extra={"link": spec.name, "driver": spec.driver})
-            return FailedDriver(spec.model.peer(), f"its driver fails: {type(error).__name__}: {error}")
+            _log.exception("cannot create the driver", extra={"link": spec.name, "driver": spec.driver})
+            return FailedDriver(spec.model.peer(), f"the driver failed: {type(error).__name__}: {error}")
         if isinstance(driver, LinkDriver):
             if isinstance(driver, KeepsFiles):
                 driver.store_in(self._state)
@@ -159,7 +159,7 @@ class Links(Part):
             if isinstance(driver, ConditionalDriver):
                 driver.find_values_with(self._find_value)
             return driver
-        reason = f"its driver, a {type(driver).__name__}, lacks a part of LinkDriver"
+        reason = f"the driver ({type(driver).__name__}) does not fully implement LinkDriver"
         _log.error(
             "driver cannot be used", extra={"link": spec.name, "driver": spec.driver, "reason": reason}
         )
@@ -204,12 +204,12 @@ class Links(Part):
         """Return why a device cannot be written to at present, or "" if it can."""
         link = self._link_of(device)
         if link is None:
-            return "its link does not run"
+            return "its link is not running"
         try:
             return link.driver.offline_reason(device)
         # the command's sender must get a response even if the driver fails
         except Exception as error:  # noqa: BLE001
-            return f"its driver fails to tell whether it is there: {type(error).__name__}: {error}"
+            return f"its driver failed to report whether it is online: {type(error).__name__}: {error}"
 
     def read_now(self, device: str) -> str:
         """Request an immediate read of all tags of a device.
@@ -218,10 +218,10 @@ class Links(Part):
         """
         link = self._link_of(device)
         if link is None:
-            return "its link does not run"
+            return "its link is not running"
         driver: object = link.driver
         if not isinstance(driver, AskableDriver):
-            return f"{link.spec.driver} devices report by themselves"
+            return f"{link.spec.driver} devices send unsolicited reports and cannot be read on demand"
         driver.read_now(device)
         return ""
 
@@ -298,7 +298,7 @@ class Links(Part):
         now_ns = self._clock.monotonic_ns()
         return Family(
             name="gateway_link_paused_scans_total",
-            help="Scans left out because storage pushed back.",
+            help="Scans skipped because of storage backpressure.",
             kind="counter",
             samples=tuple(
                 [

@@ -41,7 +41,7 @@ class Process(Part):
         """Yield the metrics for task crashes and skipped scans."""
         yield Family(
             name="gateway_task_crashes_total",
-            help="Crashes of a part of the gateway; it is started again.",
+            help="Crashes of a gateway task, which is restarted after each.",
             kind="counter",
             samples=tuple([Sample(count, (("task", task),)) for task, count in self._crashes.items()]),
         )

@@ -118,7 +118,7 @@ class Reloader:
         except ConfigError as error:
             self._status.refused = error.errors if isinstance(error, ConfigErrors) else (str(error),)
             for line in self._status.refused:
-                _log.error("the new configuration is wrong, the old one stays", extra={"fault": line})
+                _log.error("new configuration rejected, the previous one stays active", extra={"fault": line})
             return
         site = compiled.site
         has_new_files = compiled.files != self._active.compiled.files
@@ -144,7 +144,7 @@ class Reloader:
         self._restart_state.fallback = ""
         self._on_applied()
         _log.info(
-            "configuration is taken over",
+            "configuration applied",
             extra={
                 "version": site.version,
                 "links_restarted": len(stopped) + ended.get("servers", 0),
@@ -157,4 +157,4 @@ class Reloader:
     async def _unchanged(self) -> None:
         self._status.refused = ()
         await self._services.start_failed(self._active.compiled)
-        _log.info("configuration is unchanged", extra={"version": self._active.site.version})
+        _log.info("configuration unchanged", extra={"version": self._active.site.version})

@@ -163,7 +163,7 @@ class Gateway:
                     # After STOPPING=1, systemd would kill the restarted process when its stop timeout ends.
                     is_restart = self._exit_code == EXIT_RESTART
                     notify_systemd("RELOADING=1\nSTATUS=restarting" if is_restart else "STOPPING=1")
-                    _log.info("stopping: reading ends, what is on its way is delivered")
+                    _log.info("stopping: polling ends, messages in flight are being delivered")
                     await self._drain()
         finally:
             await self.services.stop(outlives_links=True)
@@ -208,7 +208,7 @@ class Gateway:
         invariant_errors, others = group.split(InvariantError)
         if others is not None or invariant_errors is None:
             raise group
-        _log.critical("gateway stops: something that cannot be is", exc_info=invariant_errors)
+        _log.critical("stopping: internal invariant violated", exc_info=invariant_errors)
         self._exit_code = 1
 
     # Wiring
@@ -369,7 +369,7 @@ class Gateway:
 
     def _fail(self, error: BaseException) -> None:
         """Log a fatal error and stop the gateway with exit code 1."""
-        _log.critical("gateway stops", extra={"reason": str(error)})
+        _log.critical("stopping: fatal error", extra={"reason": str(error)})
         self._exit_code = 1
         self._stop.set()
 
@@ -377,7 +377,7 @@ class Gateway:
         """Run file-reading work in a worker thread, because the disk may be slow."""
 
         def failed(error: BaseException) -> None:
-            _log.error("certificates are not looked at", exc_info=error)
+            _log.error("cannot check the certificates", exc_info=error)
 
         self._auditing.submit(work, done=lambda _: None, failed=failed)
 
@@ -412,7 +412,7 @@ class Gateway:
         try:
             self._store.close()
         except StorageError as error:
-            _log.error("journal does not close cleanly", extra={"reason": str(error)})
+            _log.error("journal did not close cleanly", extra={"reason": str(error)})
             self._exit_code = self._exit_code or 1
 
     def _thread_levels(self) -> tuple[Level, ...]:

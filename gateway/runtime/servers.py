@@ -159,8 +159,8 @@ class Servers(FlowService[Compiled]):
         # one failing driver must not stop the others; the traceback is logged
         except Exception as error:  # noqa: BLE001
             spec = parts.link
-            _log.exception("server cannot be made", extra={"link": spec.name, "driver": spec.driver})
-            return FailedServer(spec.model.peer(), f"its driver fails: {type(error).__name__}: {error}")
+            _log.exception("cannot create the server", extra={"link": spec.name, "driver": spec.driver})
+            return FailedServer(spec.model.peer(), f"the driver failed: {type(error).__name__}: {error}")
 
     async def release(self, section: Compiled) -> int:
         """Stop the servers that the new configuration removes or changes, and return their number."""

@@ -48,7 +48,7 @@ def read(form: str, point: Point, payload: bytes) -> Value:
     """Decode a binary number for `value_from_json`. Raises `Refused`."""
     packer = FORMS[form]
     if len(payload) != packer.size:
-        raise Refused(f"found {len(payload)} bytes, expected the {packer.size} of {form}")
+        raise Refused(f"found {len(payload)} bytes, expected {packer.size} for {form}")
     (number,) = packer.unpack(payload)
     if point.type is ValueType.FLOAT and form.startswith("float32"):
         return shortest_singles([number])[0]

@@ -141,7 +141,7 @@ class BodyCompiler:
         alone = [key for key in _ALONE if key in body]
         if len(alone) > 1 or (alone and rest):
             actual = ", ".join([*alone, *rest])
-            self._wrong(path, actual, f"{alone[0]} alone")
+            self._wrong(path, actual, f"{alone[0]} without other keys")
             return CompiledPart(lambda _scope: ABSENT, FOUND)
         inner = self._alone(alone[0], body[alone[0]], path) if alone else self._object(rest, path)
         return self._conditional(inner, body, path)
@@ -163,7 +163,7 @@ class BodyCompiler:
             if self._is_endless or self._includes == DEPTH_MAX:
                 # stop all includes, or two recursive ones would take exponential time
                 self._is_endless = True
-                self._wrong(("shapes", included), f"the shape {included} within itself", "another one")
+                self._wrong(("shapes", included), f"the shape {included} including itself", "no recursion")
                 return CompiledPart(lambda _scope: ABSENT, FOUND)
             others = {key: item for key, item in shape.items() if key not in local_items}
             merged: dict[str, Any] = {}
@@ -234,11 +234,11 @@ class BodyCompiler:
             inner = if_null(inner, nulls, self._source.value)
         inner = self._let(self._later(inner, body, path), body, path)
         conditions: list[tuple[Make, Sequence[CompiledPart]]] = []
-        when = body.get("$when", {})
-        if not isinstance(when, Mapping):
-            self._wrong((*path, "$when"), repr(when), "place → what must stand there")
-            when = {}
-        for field_path, texts in when.items():
+        when_clause = body.get("$when", {})
+        if not isinstance(when_clause, Mapping):
+            self._wrong((*path, "$when"), repr(when_clause), "a mapping of field paths to allowed values")
+            when_clause = {}
+        for field_path, texts in when_clause.items():
             inner_path = (*path, "$when", field_path)
             several = [
                 self.compile(text, inner_path) for text in (texts if isinstance(texts, list) else [texts])
@@ -299,7 +299,11 @@ class BodyCompiler:
             return parts[0]
         weight = weight_of(parts)
         if any(part.is_many for part in parts):
-            self._wrong(path, "[*] within a text", "a place with one value, or $lines: a line for each")
+            self._wrong(
+                path,
+                "[*] inside a string",
+                "a field path with a single value, or $lines: for one line per value",
+            )
         fixed = _PLACEHOLDER.split(text)[::2]
         optional = [
             (field_path := placeholder.split("|")[0].strip()).endswith(_OPTIONAL)
@@ -389,7 +393,7 @@ class BodyCompiler:
         if cached is not None:
             return cached
         if name in self._open or len(self._open) == DEPTH_MAX:
-            self._wrong(path, f"the shape {name} within itself", "another one")
+            self._wrong(path, f"the shape {name} referring to itself", "no recursion")
             return CompiledPart(lambda _scope: ABSENT, FOUND)
         self._open.append(name)
         body = self._shapes[name]
@@ -418,7 +422,7 @@ class BodyCompiler:
 
     def _place(self, field_path: object, path: Path) -> Make:
         if not isinstance(field_path, str):
-            self._wrong(path, repr(field_path), "a place, as a text")
+            self._wrong(path, repr(field_path), "a field path as a string")
             return lambda _scope: ABSENT
         return self._placeholder(field_path, path).make
 

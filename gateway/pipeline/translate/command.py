@@ -134,7 +134,9 @@ class CommandMap:
         tag = _end_of(name, self._devices[entry.device].tags)
         device = _end_of(name.removesuffix(entry.tag).rstrip(_SEPARATORS), self._devices)
         if tag != entry.tag or device not in {"", entry.device}:
-            raise Refused(f"found a record of {shown(name)}, expected one of {entry.device}/{entry.tag}")
+            raise Refused(
+                f"found a record for {shown(name)}, expected a record for {entry.device}/{entry.tag}"
+            )
 
     def _nobodys(self, topic: str) -> Refusal:
         """Reject a topic that matches no point.
@@ -147,13 +149,13 @@ class CommandMap:
         owner = self._devices.get(device)
         if owner is None:
             return Refusal(reason=f"no device of this gateway has the topic {shown(topic)}", target=topic)
-        reason = f"{device} has no tag {shown(tag)} that takes commands{nearest(tag, owner.tags)}"
+        reason = f"{device} has no tag {shown(tag)} that accepts commands{nearest(tag, owner.tags)}"
         reply_to: bytes | None = None
         if self._reply is not None:
             try:
                 reply_to = self._reply.render({**owner.names, "tag": tag})
             except RuleError:  # the tag name is not valid in a reply topic
-                reason += "; not answered, the tag cannot stand in the reply topic"
+                reason += "; no reply sent, because the tag name is not valid in the reply topic"
         return Refusal(reason=reason, target=f"{device}/{tag}", reply_topic=reply_to)
 
 
@@ -217,7 +219,7 @@ def check_command_rule(rule: CommandSpec, *, attributes: Collection[str] = ()) -
         problems.append(Problem(("binary",), written, f"format: raw, and one of {', '.join(FORMS)}"))
     if "{tag}" not in rule.topic:
         problems.append(
-            Problem(("topic",), f"{rule.topic!r} without {{tag}}", "a topic that says which tag is set")
+            Problem(("topic",), f"{rule.topic!r} without {{tag}}", "a topic that identifies the tag to write")
         )
     if rule.reply:
         reply_problems = check_topic(rule.reply, attributes=attributes)
@@ -265,7 +267,7 @@ def compile_command_rule(
             ).point
             if existing.name != point.name:
                 actual = f"{name.decode()!r} for {existing.name} and for {point.name}"
-                problems.append(Problem(("topic",), actual, "a topic of its own for each point"))
+                problems.append(Problem(("topic",), actual, "a unique topic for each point"))
         if matched:
             tags = frozenset(renamed_layout.points[column].tag for column in matched)
             known_tags = (
@@ -276,7 +278,9 @@ def compile_command_rule(
             )
     problems += [
         Problem(
-            ("reply",), f"{entry.reply_topic.decode()!r}, a command topic itself", "a topic nobody commands"
+            ("reply",),
+            f"{entry.reply_topic.decode()!r}, which is also a command topic",
+            "a topic that is not a command topic",
         )
         for entry in entries.values()
         if entry.reply_topic is not None and entry.reply_topic in entries
@@ -346,5 +350,7 @@ def _ttl_ns(fields: Mapping[str, Any]) -> int | None:
         return None
     ttl = fields["ttl"]
     if isinstance(ttl, bool) or not isinstance(ttl, int | float) or not 0 < ttl <= TTL_SECONDS_MAX:
-        raise Refused(f"found ttl {described(ttl)}, expected seconds above 0 up to {TTL_SECONDS_MAX}")
+        raise Refused(
+            f"found ttl {described(ttl)}, expected more than 0 and at most {TTL_SECONDS_MAX} seconds"
+        )
     return round(ttl * 1_000_000_000)

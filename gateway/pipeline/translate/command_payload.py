@@ -47,7 +47,7 @@ def parse_msgpack(payload: bytes) -> Any:
     except (msgspec.MsgspecError, ValueError, RecursionError, TypeError) as error:
         raise Refused(f"found bytes that are not MessagePack ({error}), expected a value or a map") from None
     if isinstance(decoded, dict) and len(decoded) != _pairs(payload):
-        raise Refused("found a name twice, expected each name once")
+        raise Refused("found a duplicate key, expected unique keys")
     return decoded
 
 
@@ -70,7 +70,7 @@ def parse_cbor(payload: bytes) -> Any:
     except (cbor2.CBORError, ValueError, ArithmeticError, RecursionError, TypeError) as error:
         raise Refused(f"found bytes that are not CBOR ({error}), expected a value or a map") from None
     if stream.read(1):
-        raise Refused("found bytes behind the CBOR data item, expected one item")
+        raise Refused("found extra bytes after the CBOR data item, expected a single item")
     return _plain(decoded)
 
 
@@ -83,17 +83,19 @@ def _plain(decoded: Any) -> Any:
         return {name: _plain(item) for name, item in decoded.items()}
     if decoded is None or isinstance(decoded, bool | int | float | str | bytes):
         return decoded
-    raise Refused(f"found CBOR of the kind {type(decoded).__name__}, expected a value or a map")
+    raise Refused(f"found a CBOR item of type {type(decoded).__name__}, expected a value or a map")
 
 
 def _float(number: Decimal) -> float:
     if not number.is_finite() or abs(number.adjusted()) > 400:
-        raise Refused("found a decimal fraction beyond 64-bit floating point, expected a finite number")
+        raise Refused(
+            "found a decimal fraction outside the 64-bit floating-point range, expected a finite number"
+        )
     return float(number)
 
 
 def _refuse_tag(_decoder: object) -> NoReturn:
-    raise ValueError("a tag that no command has")
+    raise ValueError("unsupported CBOR tag")
 
 
 def _pairs(payload: bytes) -> int:

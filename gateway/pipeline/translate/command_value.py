@@ -17,9 +17,9 @@ INTEGER_MAX: Final = 2**64 - 1
 SHOWN_CHARACTERS_MAX: Final = 60  # maximum length of input quoted in an error message
 EXPECTED: Final = {
     ValueType.BOOL: "true or false (or 1 or 0)",
-    ValueType.INT: "a whole number",
+    ValueType.INT: "an integer",
     ValueType.FLOAT: "a number",
-    ValueType.STRING: "a text in quotes",
+    ValueType.STRING: "a string in quotes",
     ValueType.BYTES: "base64 text in quotes",
     ValueType.STRUCTURE: "an array or an object",
 }
@@ -47,7 +47,9 @@ def parse_json(payload: bytes) -> Any:
     except Refused:
         raise
     except ValueError:
-        raise Refused(f"found a number too long to read, expected {INTEGER_MIN} to {INTEGER_MAX}") from None
+        raise Refused(
+            f"found a number with too many digits, expected {INTEGER_MIN} to {INTEGER_MAX}"
+        ) from None
 
 
 def value_from_json(point: Point, decoded: Any) -> Value:
@@ -107,8 +109,8 @@ def value_from_text(point: Point, payload: bytes) -> Value:
         decoded = parse_json(payload)
     except Refused:
         decoded = None
-    is_switch = point.type is ValueType.BOOL
-    is_value = isinstance(decoded, int | float) and isinstance(decoded, bool) == is_switch
+    is_bool = point.type is ValueType.BOOL
+    is_value = isinstance(decoded, int | float) and isinstance(decoded, bool) == is_bool
     # A label such as "2" may stand for 1. `raw` publishes numbers, so a number takes precedence over a label.
     if not is_value and any(text == label for _, label in point.labels):
         return _labelled(point, text)
@@ -148,7 +150,7 @@ def _finite(value: float) -> float:
     except OverflowError:
         number = math.inf
     if not math.isfinite(number):
-        raise Refused("found a number beyond what 64-bit floating point holds, expected a finite number")
+        raise Refused("found a number outside the 64-bit floating-point range, expected a finite number")
     return number
 
 
@@ -185,14 +187,14 @@ def _encodable(text: str) -> str:
     try:
         text.encode()
     except UnicodeEncodeError:
-        raise Refused("found a text with half a surrogate pair, expected Unicode text") from None
+        raise Refused("found a string with a lone surrogate, expected valid Unicode text") from None
     return text
 
 
 def _expected(point: Point) -> str:
     if point.flags:
         texts = ", ".join(repr(text) for _, text in point.flags)
-        return f"texts of bits ({texts}) joined by ', ', or {EXPECTED[point.type]}"
+        return f"flag labels ({texts}) joined by ', ', or {EXPECTED[point.type]}"
     if not point.labels:
         return EXPECTED[point.type]
     return f"one of {', '.join(repr(label) for _, label in point.labels)}, or {EXPECTED[point.type]}"
@@ -220,7 +222,7 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     if len(fields) != len(pairs):
         names = [name for name, _ in pairs]
         twice = next(name for name in names if names.count(name) > 1)
-        raise Refused(f"found {shown(twice)} twice, expected each name once")
+        raise Refused(f"found the key {shown(twice)} twice, expected unique keys")
     return fields
 
 

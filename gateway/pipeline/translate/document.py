@@ -103,7 +103,7 @@ class DocumentTranslator:
         """
         if document.data is None or document.size_bytes > self.bytes_max:
             raise DocumentTooLarge(
-                f"found {document.size_bytes} bytes, expected {self.bytes_max} at most, in memory"
+                f"found {document.size_bytes} bytes, expected at most {self.bytes_max}, held in memory"
             )
         self._without_attachments(document.data)
         parts = self.kind.parts(document.data, self.spec.each)
@@ -113,7 +113,7 @@ class DocumentTranslator:
         matching = [(part, node) for part, node in zip(parts, nodes, strict=True) if self._is_for(part)]
         if len(matching) * len(self._outputs) > MESSAGES_MAX:
             raise ValueError(
-                f"found {len(matching)} parts, expected {MESSAGES_MAX // len(self._outputs)} at most"
+                f"found {len(matching)} parts, expected at most {MESSAGES_MAX // len(self._outputs)}"
             )
         received = rfc3339(document.received_ns) if document.received_ns else None
         constants = {**self._names, RECEIVED: received or ABSENT}
@@ -136,7 +136,7 @@ class DocumentTranslator:
         if isinstance(kind, HeadedKind):
             return
         if document.size_bytes > self.bytes_max:
-            raise DocumentTooLarge(f"found {document.size_bytes} bytes, expected {self.bytes_max} at most")
+            raise DocumentTooLarge(f"found {document.size_bytes} bytes, expected at most {self.bytes_max}")
         if self._attaching is None:
             return
         try:
@@ -156,7 +156,7 @@ class DocumentTranslator:
         data = self._attaching.without_attachments(data)
         if len(data) > DOCUMENT_BYTES_MAX:
             raise DocumentTooLarge(
-                f"found {len(data)} bytes besides attachments, expected {DOCUMENT_BYTES_MAX} at most"
+                f"found {len(data)} bytes excluding attachments, expected at most {DOCUMENT_BYTES_MAX}"
             )
         return data
 
@@ -188,12 +188,12 @@ class DocumentTranslator:
         """Return the fields of the patient to whom the device was assigned at the given time."""
         moment = _moment(fields[time])
         if moment is None or not isinstance(name := fields[device], str):
-            raise ValueError(f"{time}, {device}: expected a time with its zone, and the name of a device")
+            raise ValueError(f"{time}, {device}: expected a time with a time zone, and a device name")
         patient = None if self._patients is None else self._patients.patient_of(name, moment)
         if patient is None and not self.spec.needs_patient:
             return dict.fromkeys(PATIENT_FIELDS, ABSENT)
         if patient is None:
-            raise ValueError("patient: expected somebody to whom the device was assigned at that time")
+            raise ValueError("patient: expected a patient assigned to the device at that time")
         return {field: getattr(patient, attribute) or ABSENT for field, attribute in PATIENT_FIELDS.items()}
 
     @staticmethod
@@ -209,7 +209,7 @@ class DocumentTranslator:
             if not needs_topic:
                 return WrittenMessage(b"", Document.of(output.type, data))
             listed = ", ".join(name for name in output.topic.names if name not in OURS)
-            expected = f"expected texts that can stand in a topic: {listed}"
+            expected = f"expected values that are valid in a topic: {listed}"
             raise ValueError(f"{output.topic.text}: {expected}") from None
         return WrittenMessage(topic, Document.of(output.type, data))
 
@@ -262,7 +262,9 @@ def _unfit_patient(named: tuple[str, str], field_forms: Mapping[str, Form]) -> I
                 f"one of {', '.join(field_forms)}{nearest(name, field_forms)}",
             )
     if field_forms.get(named[1], Form.TIME) is not Form.TIME:
-        yield Problem(("patient", "time"), f"the field {named[1]}, which is no time", "a field with as: time")
+        yield Problem(
+            ("patient", "time"), f"the field {named[1]}, which is not a time", "a field with as: time"
+        )
 
 
 def _compile_output(

@@ -32,8 +32,8 @@ def compile_body(
     to write.
     """
     if not isinstance(source, NodeKind) or not isinstance(target, BodyKind):
-        actual = "a body between types of documents that have none"
-        problems.append(Problem(path, actual, "set: {PLACE: TEXT}"))
+        actual = "a body, which these document types do not support"
+        problems.append(Problem(path, actual, "set: {PATH: TEXT}"))
         return None
     compiler = BodyCompiler(
         source,
@@ -71,7 +71,7 @@ def compile_field_body(
 ) -> Make | None:
     """Compile the body of a field, whose times are ISO 8601. Return None if it has `problems`."""
     if not isinstance(source, NodeKind):
-        problems.append(Problem(path, "a body for a type of documents that has none", "at: PLACE"))
+        problems.append(Problem(path, "a body, which this document type does not support", "at: PATH"))
         return None
     compiler = BodyCompiler(
         source,

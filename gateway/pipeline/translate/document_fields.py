@@ -23,9 +23,9 @@ class Condition(NamedTuple):
     is_wanted: Callable[[str], bool]
 
 
-def conditions(when: Iterable[tuple[str, tuple[str, ...]]], kind: DocumentKind) -> list[Condition]:
-    """Compile a `when`. Raises ValueError for an invalid field path."""
-    return [Condition(at, kind.select(at), _wanted(texts)) for at, texts in when]
+def conditions(entries: Iterable[tuple[str, tuple[str, ...]]], kind: DocumentKind) -> list[Condition]:
+    """Compile a `entries`. Raises ValueError for an invalid field path."""
+    return [Condition(at, kind.select(at), _wanted(texts)) for at, texts in entries]
 
 
 def _wanted(texts: Sequence[str]) -> Callable[[str], bool]:
@@ -38,9 +38,9 @@ def _wanted(texts: Sequence[str]) -> Callable[[str], bool]:
     return (lambda text: text in exact or text.startswith(starts)) if starts else exact.__contains__
 
 
-def holds(when: Iterable[Condition], part: Any, texts: dict[str, str]) -> bool:
+def holds(required: Iterable[Condition], part: Any, texts: dict[str, str]) -> bool:
     """Return whether a part meets all conditions. `texts` caches the part's texts by field path."""
-    for field_path, find, matches in when:
+    for field_path, find, matches in required:
         if field_path not in texts:
             texts[field_path] = plain_text(find(part))
         if not matches(texts[field_path]):
@@ -79,7 +79,7 @@ class CompiledField:
 
     def _converted(self, value: Leaf | list[Any] | dict[str, Any]) -> Leaf:
         if isinstance(value, list | dict):
-            raise ValueError("expected a body that gives one value, not a list or an object")
+            raise ValueError("expected a body that yields a single value, not a list or an object")
         if self._values:
             mapped = self._values.get(str(value))
             if mapped is None:
@@ -100,16 +100,20 @@ def compile_fields(
     for number, field in enumerate(spec.fields):
         path, above = ("fields", field.name), [earlier.name for earlier in spec.fields[:number]]
         if bool(field.at) == (field.body is not None):
-            problems.append(Problem(path, "at and body, or neither", "one of them"))
+            problems.append(Problem(path, "both at and body, or neither", "exactly one of them"))
             continue
         problems += [
-            Problem((*path, "unless"), f"no field {name!r}", f"a field above this one{nearest(name, above)}")
+            Problem(
+                (*path, "unless"),
+                f"no field {name!r}",
+                f"a field declared before this one{nearest(name, above)}",
+            )
             for name in field.unless
             if name not in above
         ]
         if field.name in spec.one_of and (field.unless or not field.at):
             actual = f"the field {field.name}, which has body or unless"
-            problems.append(Problem(("any",), actual, "fields that are read at a place"))
+            problems.append(Problem(("any",), actual, "fields that are read from a field path (at:)"))
         body = None
         if field.body is not None:
             body = compile_field_body(

@@ -59,7 +59,7 @@ def with_zone(time: str) -> str:
         return f"{time}{match[1]}:{match[2]}"
     if source.name is None:
         source.warn(
-            "found a time without a zone, expected a zone in the document or `time_zone` at the source"
+            "found a time without a time zone, expected a zone in the document or `time_zone` on the source"
         )
     elif offset := _offset(time, ZoneInfo(source.name)):
         return time + offset

@@ -49,10 +49,10 @@ Function: TypeAlias = Callable[..., Any]
 class Kind(enum.Enum):
     """The type of a subexpression."""
 
-    BOOL = "true or false"
-    INT = "a whole number"
+    BOOL = "a boolean"
+    INT = "an integer"
     FLOAT = "a number"
-    STRING = "a text"
+    STRING = "a string"
 
     @property
     def is_number(self) -> bool:
@@ -245,7 +245,7 @@ class _Checker:
     def check(self, node: ast.expr, depth: int) -> Kind:
         self._nodes += 1
         if self._nodes > self._nodes_max:
-            self._refuse(node, "too many parts", f"at most {NODES_MAX}")
+            self._refuse(node, "too many operators and operands", f"at most {NODES_MAX}")
         if depth > DEPTH_MAX:
             self._refuse(node, "nesting too deep", f"at most {DEPTH_MAX} levels")
         deeper = depth + 1
@@ -279,13 +279,15 @@ class _Checker:
                 result = _function(node, ())()
             except (ArithmeticError, ValueError) as error:
                 self._refuse(
-                    node, f"{self._shown(node)}, which has no result ({error})", "numbers that have one"
+                    node,
+                    f"{self._shown(node)}, which cannot be evaluated ({error})",
+                    "constants that can be evaluated",
                 )
             if isinstance(result, float) and not math.isfinite(result):
                 self._refuse(node, f"{self._shown(node)}, which is {result}", "a finite number")
             return
         if isinstance(node, ast.BinOp) and isinstance(node.op, _DIVIDES) and _is_zero(node.right):
-            self._refuse(node, f"{self._shown(node)}, a division by 0", "a divisor that is not 0")
+            self._refuse(node, f"{self._shown(node)}, a division by 0", "a non-zero divisor")
         for part in ast.iter_child_nodes(node):
             if isinstance(part, ast.expr) and not (isinstance(node, ast.Call) and part is node.func):
                 self.check_constants(part)
@@ -300,11 +302,11 @@ class _Checker:
             return Kind.FLOAT
         if isinstance(literal, str):
             if len(literal) > TEXT_CHARACTERS_MAX:
-                self._refuse(node, f"a text of {len(literal)} characters", f"at most {TEXT_CHARACTERS_MAX}")
+                self._refuse(node, f"a string of {len(literal)} characters", f"at most {TEXT_CHARACTERS_MAX}")
             if any("\ud800" <= character <= "\udfff" for character in literal):
-                self._refuse(node, "half a surrogate pair", "Unicode text")
+                self._refuse(node, "a lone surrogate", "valid Unicode text")
             return Kind.STRING
-        return self._refuse(node, self._shown(node), "a number of 64 bits, a text, True or False")
+        return self._refuse(node, self._shown(node), "a 64-bit number, a string, True or False")
 
     def _name(self, node: ast.Name) -> Kind:
         kind = self._known.get(node.id)
@@ -348,16 +350,18 @@ class _Checker:
             both_numbers = first.is_number and second.is_number
             if isinstance(operator, _EQUALITY):
                 if not both_numbers and first is not second:
-                    self._refuse(node, f"{first.value} compared with {second.value}", "two of one kind")
+                    self._refuse(
+                        node, f"{first.value} compared with {second.value}", "two values of the same type"
+                    )
             elif not isinstance(operator, _ORDER):
                 self._refuse(node, self._shown(node), "one of == != < <= > >=")
             elif not both_numbers:
-                self._refuse(node, f"{first.value} and {second.value} in an order", "numbers")
+                self._refuse(node, f"an ordering comparison of {first.value} and {second.value}", "numbers")
         return Kind.BOOL
 
     def _call(self, node: ast.Call, depth: int) -> Kind:
         if not isinstance(node.func, ast.Name) or node.keywords:
-            self._refuse(node, self._shown(node), "a function by its name, and its arguments in order")
+            self._refuse(node, self._shown(node), "a call of a named function with positional arguments")
         signature = FUNCTIONS.get(node.func.id)
         if signature is None:
             near = nearest(node.func.id, FUNCTIONS)
@@ -365,13 +369,15 @@ class _Checker:
         name = node.func.id
         if name in DETECTORS and node is not self._detector:
             self._refuse(
-                node, f"{name} within an expression", f"{name}(…) alone, as a tag without an address"
+                node,
+                f"{name} inside an expression",
+                f"{name}(…) as the whole expression of a tag without an address",
             )
         _, fewest, most, kind = signature
         if not fewest <= len(node.args) <= most:
             expected = str(fewest) if fewest == most else f"{fewest} to {most}"
             if name in OVER_NUMBERS:
-                expected += "; of one tag over time: every: 15m or over: 1h beside expr"
+                expected += "; to aggregate one tag over time, add every: 15m or over: 1h next to expr"
             count = len(node.args)
             self._refuse(node, f"{name} with {counted(count, 'argument')}", expected)
         kinds = [self.check(part, depth) for part in node.args]
@@ -397,7 +403,7 @@ class _Checker:
     def _written_out(self, node: ast.expr, most: int) -> None:
         literal = node.value if isinstance(node, ast.Constant) else None
         if not isinstance(literal, int) or isinstance(literal, bool) or not 0 <= literal <= most:
-            self._refuse(node, self._shown(node), f"a number from 0 to {most} written out")
+            self._refuse(node, self._shown(node), f"an integer literal from 0 to {most}")
 
     def _common(self, node: ast.expr, kinds: list[Kind]) -> Kind:
         if all(kind is kinds[0] for kind in kinds):
@@ -405,7 +411,7 @@ class _Checker:
         if all(kind.is_number for kind in kinds):
             return Kind.FLOAT
         first, second = dict.fromkeys(kinds)
-        return self._refuse(node, f"{first.value} and {second.value}", "one kind for both")
+        return self._refuse(node, f"{first.value} and {second.value}", "the same type for both")
 
     def _want(self, node: ast.expr, kind: Kind, expected: Kind) -> Kind:
         if kind is not expected:
@@ -421,9 +427,9 @@ class _Checker:
         text = ast.get_source_segment(self._source, node) or type(node).__name__
         return repr(shortened(text, 40))
 
-    def _refuse(self, node: ast.expr, found: str, expected: str) -> NoReturn:
+    def _refuse(self, node: ast.expr, actual: str, expected: str) -> NoReturn:
         before = self._source.encode()[: node.col_offset].decode(errors="replace")
-        raise ExpressionError(found, expected, position=len(before) + 1)
+        raise ExpressionError(actual, expected, position=len(before) + 1)
 
 
 def _is_zero(node: ast.expr) -> bool:

@@ -71,16 +71,16 @@ def compile_over_tags(
     if len(source) > SOURCE_CHARACTERS_MAX:
         expected = f"at most {SOURCE_CHARACTERS_MAX}"
         raise ExpressionError(f"{len(source)} characters, ending", expected, position=len(source))
-    writing = _Writing(source, device, kinds, value, tag)
-    text = _PIECE.sub(writing.replaced, source)
+    rewriter = _Writing(source, device, kinds, value, tag)
+    text = _PIECE.sub(rewriter.replaced, source)
     name_kinds = {"prev": result, "dt": Kind.FLOAT, "now": Kind.FLOAT}
-    name_kinds |= {f"_{index}_": kinds[tag_input.tag] for index, tag_input in enumerate(writing.inputs)}
+    name_kinds |= {f"_{index}_": kinds[tag_input.tag] for index, tag_input in enumerate(rewriter.inputs)}
     try:
-        expression = _compiled(text, tuple(name_kinds.items()), NODES_MAX + len(writing.inputs))
+        expression = _compiled(text, tuple(name_kinds.items()), NODES_MAX + len(rewriter.inputs))
     except ExpressionError as error:
-        raise writing.in_words(error) from None
+        raise rewriter.in_words(error) from None
     used = tuple(name for name in expression.names if name in OWN_NAMES)
-    return Calculation(msgspec.structs.replace(expression, source=source), used, tuple(writing.inputs))
+    return Calculation(msgspec.structs.replace(expression, source=source), used, tuple(rewriter.inputs))
 
 
 @functools.lru_cache(maxsize=1024)
@@ -180,11 +180,11 @@ class _Writing:
         if full in self._kinds:
             return full
         if name == "value":
-            expected = "tags by their names; value is what a device gives, of a tag with an address"
+            expected = "tag names; 'value' is the device's value and exists only for a tag with an address"
         elif name in OVER_NUMBERS + OVER_TRUTH:
-            expected = f"every: 15m or over: 1h beside expr, as {name} is a function over time"
+            expected = f"every: 15m or over: 1h next to expr, because {name} is a function over time"
         elif all(map(self._is_operand, parts := re.split(r"([/\-])", name))):
-            expected = f"spaces around what is calculated: {' '.join(parts)!r}"
+            expected = f"spaces around the operators: {' '.join(parts)!r}"
         else:
             expected = f"device/tag, or a tag of {self._device}{nearest(full, self._kinds)}"
         raise ExpressionError(f"the name {name[:80]!r}", expected, position=start + 1)

@@ -18,9 +18,9 @@ class RuleError(ConfigError):
         super().__init__("; ".join(map(str, self.problems)))
 
 
-def nearest(word: str, candidates: Iterable[str]) -> str:
+def nearest(name: str, candidates: Iterable[str]) -> str:
     """Return ` (did you mean 'x'?)` if a candidate is similar, otherwise an empty string."""
     import difflib
 
-    near = difflib.get_close_matches(word, sorted(candidates), n=1)
+    near = difflib.get_close_matches(name, sorted(candidates), n=1)
     return f" (did you mean {near[0]!r}?)" if near else ""

@@ -86,13 +86,13 @@ class Template:
         time_ns = batch.source_time_ns
         time_quality = batch.time_quality
         write = self._encode
-        is_ours = time_ns is None
+        is_gateway_time = time_ns is None
         if not isinstance(time_ns, int):
             time_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
         slot_values: tuple[bytes, ...] = (
             quality,
             write(self._write_time(time_ns)),
-            _origin_text(write, is_ours, time_quality) if time_quality.__class__ is int else b"",
+            _origin_text(write, is_gateway_time, time_quality) if time_quality.__class__ is int else b"",
             write(batch.seq),
             write(batch.epoch),
         )
@@ -111,9 +111,11 @@ class Template:
 
 
 @functools.lru_cache(maxsize=_ORIGINS_MAX)
-# quicker
-def _origin_text(write: Callable[[str], bytes], is_ours: bool, time_quality: Quality) -> bytes:  # noqa: FBT001
-    return write(gateway_origin(time_quality) if is_ours or time_quality & SPAN_START else DEVICE_TIME)
+# positional arguments are faster
+def _origin_text(write: Callable[[str], bytes], is_gateway_time: bool, time_quality: Quality) -> bytes:  # noqa: FBT001
+    return write(
+        gateway_origin(time_quality) if is_gateway_time or time_quality & SPAN_START else DEVICE_TIME
+    )
 
 
 def _escaped(text: bytes) -> bytes:
@@ -160,8 +162,8 @@ def rows_of(batch: Batch, selected: frozenset[int] | None) -> list[Row]:
 
 def origin(time_ns: object, time_quality: Quality) -> str:
     """Return which clock a timestamp came from. `time_ns` is None if the device supplied none."""
-    is_ours = time_ns is None or time_quality & SPAN_START
-    return gateway_origin(time_quality) if is_ours else DEVICE_TIME
+    is_gateway_time = time_ns is None or time_quality & SPAN_START
+    return gateway_origin(time_quality) if is_gateway_time else DEVICE_TIME
 
 
 class Rows:

@@ -109,8 +109,8 @@ def discovery(settings: DiscoverySettings, entity: Entity) -> tuple[str, bytes] 
         "qos": 1,
     }
     if component == "sensor" and (point.labels or point.type is ValueType.STRING):
-        is_there = f"{_read(entity)} is not none" if entity.form is Format.JSON else "value"
-        template = f"{{{{ 'online' if {is_there} else 'offline' }}}}"
+        has_value = f"{_read(entity)} is not none" if entity.form is Format.JSON else "value"
+        template = f"{{{{ 'online' if {has_value} else 'offline' }}}}"
         payload["availability"].append({"topic": entity.state_topic, "value_template": template})
         payload["availability_mode"] = "all"
     if entity.quality_field and entity.form is Format.JSON:

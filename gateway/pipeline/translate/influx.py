@@ -14,7 +14,10 @@ from gateway.pipeline.translate.payload import encode
 INTEGER_MIN: Final = -(2**63)
 INTEGER_MAX: Final = 2**63 - 1
 RESERVED: Final = "time"  # see "Naming restrictions"; a leading underscore is reserved too
-NAME_EXPECTED: Final = "a name other than time, without _ or # in front, line breaks, or \\ at its end"
+NAME_EXPECTED: Final = (
+    "a name that is not 'time', does not start with _ or #, has no line breaks, and does not end with a "
+    "backslash"
+)
 
 
 def measurement(name: str) -> bytes:

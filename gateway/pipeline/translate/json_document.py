@@ -54,9 +54,9 @@ class JsonDocuments:
         try:
             root = decode_in_slices(data, _decode)
         except (msgspec.DecodeError, ValueError, RecursionError):
-            raise ValueError("found no JSON, expected a JSON object") from None
+            raise ValueError("found invalid JSON, expected a JSON object") from None
         if not isinstance(root, dict):
-            raise ValueError("found other JSON, expected an object")
+            raise ValueError("found another JSON type, expected an object")
         if not each:
             return [Part(root)]
         steps = parse_steps(each)
@@ -96,14 +96,15 @@ class JsonDocuments:
         steps = parse_steps(path)
 
         def find(part: Part) -> Leaf | Absent:
-            each = part.each
-            if each and steps[: len(each)] == each:
-                value = _follow(part.item, steps[len(each) :])
+            each_steps = part.each
+            if each_steps and steps[: len(each_steps)] == each_steps:
+                value = _follow(part.item, steps[len(each_steps) :])
             else:
                 value = _follow(part.root, steps)
             if isinstance(value, dict | list):
                 raise ValueError(f"{path}: expected a value, not an object or a list")
-            return value  # type: ignore[no-any-return]  # any JSON value other than an object or list is a Leaf
+            # any JSON value other than an object or list is a Leaf
+            return value  # type: ignore[no-any-return]
 
         return find
 
@@ -146,7 +147,7 @@ class JsonDocuments:
     def write_body(self, template: Any) -> Callable[[Any], bytes]:
         """As `BodyKind.write_body`."""
         if not isinstance(template, dict):
-            raise ValueError("found another body, expected an object")
+            raise ValueError("found a body of another type, expected an object")
         return _encode
 
     def time_from(self, text: str) -> str:
@@ -168,7 +169,9 @@ def _has_too_many_containers(data: bytes) -> bool:
 
 def _check_containers(data: bytes) -> None:
     if _has_too_many_containers(data):
-        raise DocumentTooLarge(f"found more than {CONTAINERS_MAX} objects and lists, expected at most that")
+        raise DocumentTooLarge(
+            f"found more than {CONTAINERS_MAX} objects and lists, expected no more than that"
+        )
 
 
 def _check_places(parsed_paths: Sequence[Steps]) -> None:
@@ -199,7 +202,7 @@ def parse_steps(path: str) -> Steps:
     for segment in path.split("."):
         match = _STEP.fullmatch(segment)
         if match is None:
-            raise ValueError(f"found {path!r}, expected a place such as code.coding[0].system")
+            raise ValueError(f"found {path!r}, expected a field path such as code.coding[0].system")
         steps.append(match[1])
         steps += [int(number) for number in re.findall(r"\d+", match[2])]
     return tuple(steps)

@@ -34,7 +34,9 @@ def compile_nodes(path: str) -> Find:
     for segment in text.split(".") if text or not is_relative else ():
         match = _STEP.fullmatch(segment)
         if match is None:
-            raise ValueError(f"found {path!r}, expected a place such as code.coding[0].system or name[*]")
+            raise ValueError(
+                f"found {path!r}, expected a field path such as code.coding[0].system or name[*]"
+            )
         steps.append(match[1])
         steps += [index if index == EACH else int(index) for index in _INDEX.findall(match[2])]
 

@@ -82,9 +82,7 @@ def check_match(patterns: Iterable[str]) -> list[Problem]:
                 )
             )
     if not includes:
-        problems.append(
-            Problem(("match",), "no pattern that takes anything in", "at least one, for example '*/*'")
-        )
+        problems.append(Problem(("match",), "no include pattern", "at least one, for example '*/*'"))
     return problems
 
 

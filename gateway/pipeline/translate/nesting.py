@@ -45,10 +45,12 @@ def check_paths(tags: Collection[str]) -> list[Problem]:
         parts = tag.split(SEPARATOR)
         branches = {SEPARATOR.join(parts[:count]) for count in range(1, len(parts))} & all_tags
         if branches:
-            conflict = f"the tags {min(branches)!r} and {tag!r}, which are a value and what it consists of"
-            problems.append(Problem(("nest",), conflict, "other names, or no nest"))
+            conflict = (
+                f"the tags {min(branches)!r} and {tag!r}, where the second would be nested inside the first"
+            )
+            problems.append(Problem(("nest",), conflict, "different tag names, or no nest"))
         elif "" in parts or len(parts) > DEPTH_MAX:
-            expected = f"1 to {DEPTH_MAX} parts with {SEPARATOR!r} between them, or no nest"
+            expected = f"1 to {DEPTH_MAX} parts separated by {SEPARATOR!r}, or no nest"
             problems.append(Problem(("nest",), f"the tag {tag!r}", expected))
     return problems
 

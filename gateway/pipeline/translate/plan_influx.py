@@ -242,7 +242,9 @@ class InfluxPlan:
                 self._check("tags", tag)
                 text = {**texts, **self._constants}.get(Source(source_name), "")
                 if not influx.is_tag_value(text):
-                    self._fault("tags", f"{tag}: {text!r}", "text without line breaks, and no \\ at its end")
+                    self._fault(
+                        "tags", f"{tag}: {text!r}", "text without line breaks or a trailing backslash"
+                    )
                 elif text:
                     head += b"," + influx.key(tag) + b"=" + influx.key(text)
             heads[column] = head
@@ -253,20 +255,20 @@ class InfluxPlan:
         keys: dict[tuple[int, str], bytes] = {}
         owners_of: dict[str, str] = {}
 
-        def own(name: str, owner: str) -> None:
+        def claim(name: str, owner: str) -> None:
             self._check("fields", name)
             if owners_of.setdefault(name, owner) != owner:
                 conflict = f"the field {name!r} for {owners_of[name]} and for {owner}"
-                self._fault("fields", conflict, "other names of fields or tags")
+                self._fault("fields", conflict, "different field or tag names")
 
         for name, source in self._fields:
             if self._is_per_tag or source not in BY_POINT:
-                own(name, source.value)
+                claim(name, source.value)
             for column in self._columns:
                 tag = self._layout.points[column].tag
                 full = name if self._is_per_tag else tag if source is Source.VALUE else f"{tag}_{name}"
                 if not self._is_per_tag and source in BY_POINT:
-                    own(full, f"{source.value} of {tag!r}")
+                    claim(full, f"{source.value} of {tag!r}")
                 keys[column, name] = influx.key(full)
         return keys
 
@@ -274,8 +276,8 @@ class InfluxPlan:
         if not influx.is_name(name):
             self._fault(key, repr(name), influx.NAME_EXPECTED)
 
-    def _fault(self, key: str, found: str, expected: str) -> None:
-        problem = Problem((key,), found, expected)
+    def _fault(self, key: str, actual: str, expected: str) -> None:
+        problem = Problem((key,), actual, expected)
         if problem not in self._problems:
             self._problems.append(problem)
 

@@ -160,7 +160,7 @@ class SenmlPlan:
             for name, owner in names.items():
                 if owners_of.setdefault(name, owner) != owner:
                     conflict = f"the name {name!r} for {owners_of[name]} and for {owner}"
-                    yield Problem(("fields",), conflict, "other names of fields or tags")
+                    yield Problem(("fields",), conflict, "different field or tag names")
                 if not senml.NAME.fullmatch(self._base + name):
                     yield Problem(("base_name",), f"{self._base + name!r}", senml.NAME_EXPECTED)
                     return

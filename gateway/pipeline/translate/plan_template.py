@@ -112,10 +112,10 @@ class TemplatePlan:
             return  # only the device knows the members of a structure
         samples = tuple(_SAMPLES[point.type] for point in self._layout.points)
         zeros = tuple(_ZEROS[point.type] for point in self._layout.points)
-        trials = {
+        test_batches = {
             "for good values": Batch(layout=self._layout, values=samples, received_ns=0),
             "for values that are 0": Batch(layout=self._layout, values=zeros, received_ns=0),
-            "for bad values, which are none": Batch(
+            "for bad values, which are null": Batch(
                 layout=self._layout,
                 values=tuple(repeat(None, len(samples))),
                 received_ns=0,
@@ -126,13 +126,13 @@ class TemplatePlan:
             single_change = Batch(
                 layout=self._layout, values=(samples[column],), received_ns=0, columns=(column,)
             )
-            trials[f"{_ALONE} {self._layout.points[column].tag}"] = single_change
-        for scenario, batch in trials.items():
+            test_batches[f"{_ALONE} {self._layout.points[column].tag}"] = single_change
+        for scenario, batch in test_batches.items():
             try:
                 self.messages(batch)
             except TemplateError as error:
                 if scenario.startswith(_ALONE):
-                    expected = "a loop over points, or default() for what may not be in a message"
+                    expected = "a loop over points, or default() for tags that may be missing from a message"
                     error = TemplateError(error.found, expected, line=error.line)
                 elif (undefined := _UNDEFINED.fullmatch(error.found)) is not None:
                     names = self._known_names()

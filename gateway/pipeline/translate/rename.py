@@ -54,7 +54,7 @@ def renamed(layout: Layout, columns: Collection[int], renames: Renames) -> Layou
 def same_name(tag: str, key: str, first: str, second: str) -> Problem:
     """Return the problem for two tags of one device that would have the same name at the receiver."""
     conflict = f"the name {tag!r} for {first} and for {second}"
-    return Problem(("rename", "tag", key), conflict, "a name of its own for each tag of a device")
+    return Problem(("rename", "tag", key), conflict, "a unique name for each tag of a device")
 
 
 def called(renames: Renames, name: str, value: str) -> str:

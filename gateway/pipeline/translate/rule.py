@@ -126,7 +126,9 @@ def _check_senml(rule: RuleSpec) -> list[Problem]:
         if source not in SENML_SOURCES
     ]
     if rule.time is TimeUnit.RFC3339:
-        problems.append(Problem(("time",), "rfc3339 in SenML", "ms or ns: how exactly seconds are written"))
+        problems.append(
+            Problem(("time",), "rfc3339 in SenML", "ms or ns, which sets the precision of the seconds")
+        )
     return problems
 
 
@@ -137,7 +139,11 @@ def _check_influx(rule: RuleSpec, attributes: Collection[str]) -> list[Problem]:
     ]
     if "{tag}" in rule.measurement and not rule.is_per_tag:
         problems.append(
-            Problem(("measurement",), "{tag} in a line of many tags", "{tag} in the topic, or none here")
+            Problem(
+                ("measurement",),
+                "{tag} in the measurement of a line with several tags",
+                "{tag} in the topic, or no {tag} in the measurement",
+            )
         )
     if rule.time is TimeUnit.RFC3339:
         problems.append(Problem(("time",), "rfc3339 in line protocol", "ns or ms"))
@@ -153,12 +159,14 @@ def _check_influx(rule: RuleSpec, attributes: Collection[str]) -> list[Problem]:
         elif source in _OF_ONE_TAG and not rule.is_per_tag:
             problems.append(
                 Problem(
-                    ("tags", name), f"{source} of a line of many tags", "{tag} in the topic, or no such tag"
+                    ("tags", name),
+                    f"{source} in a line with several tags",
+                    "{tag} in the topic, or no such tag",
                 )
             )
     names = [name for name, _ in (*rule.fields, *rule.tags)]
     problems += [
-        Problem(("tags", name), "the name of a field", "another name")
+        Problem(("tags", name), "the name of a field", "a name that no field has")
         for name, _ in rule.tags
         if names.count(name) > 1
     ]
@@ -174,21 +182,27 @@ def _check_fields(rule: RuleSpec) -> list[Problem]:
             expected = f"one of {', '.join(valid_sources)}{nearest(source, valid_sources)}"
             problems.append(Problem(("fields", name), f"unknown source {source!r}", expected))
         if name in seen:
-            problems.append(Problem(("fields", name), "the name twice", "each name once"))
+            problems.append(Problem(("fields", name), "a duplicate field name", "unique field names"))
         if source == "tag" and not rule.is_per_tag:
             problems.append(
                 Problem(
-                    ("fields", name), "tag in a payload of many tags", "{tag} in the topic, or no such field"
+                    ("fields", name),
+                    "tag in a payload with several tags",
+                    "{tag} in the topic, or no such field",
                 )
             )
         seen.add(name)
     sources = {source for _, source in rule.fields}
     if "value" not in sources and "label" not in sources:
-        problems.append(Problem(("fields",), "no field that shows the value", "a field from value or label"))
+        problems.append(
+            Problem(("fields",), "no field that contains the value", "a field with the source value or label")
+        )
     if rule.format in OBJECTS and "p" in seen and "seq" in sources and "part" not in sources:
         problems.append(
             Problem(
-                ("fields", "p"), "the name that 'part' would take", "another name, or a field from 'part'"
+                ("fields", "p"),
+                "the name that is reserved for 'part'",
+                "another name, or a field with the source 'part'",
             )
         )
     return problems

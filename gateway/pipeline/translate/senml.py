@@ -17,7 +17,7 @@ from gateway.pipeline.translate.payload import encode
 VERSION: Final = 10
 ABSOLUTE_S: Final = 2**28  # §4.5.3: smaller times are relative to "now"
 NAME: Final = re.compile(r"[A-Za-z0-9][-A-Za-z0-9:./_]*")  # §4.5.1
-NAME_EXPECTED: Final = "letters A to Z, digits and - : . / _ alone, as SenML wants (see rename)"
+NAME_EXPECTED: Final = "only letters A to Z, digits and - : . / _, as SenML requires (see rename)"
 LABELS: Final = {  # §6, table 4
     "bver": -1, "bn": -2, "bt": -3, "bu": -4, "bv": -5, "bs": -6,
     "n": 0, "u": 1, "v": 2, "vs": 3, "vb": 4, "s": 5, "t": 6, "ut": 7, "vd": 8,
@@ -63,7 +63,7 @@ def read_octets(text: str) -> bytes:
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
     except (binascii.Error, ValueError):
-        raise Refused(f"found {shown(text)}, expected base64 of the URL alphabet") from None
+        raise Refused(f"found {shown(text)}, expected URL-safe base64") from None
 
 
 def read_command(records: Any) -> dict[str, Any]:
@@ -79,7 +79,7 @@ def read_command(records: Any) -> dict[str, Any]:
         for name, content in records[0].items()
     }
     if len(record) != len(records[0]):
-        raise Refused("found a name twice, expected each name once")
+        raise Refused("found a duplicate key, expected unique keys")
     _check_labels(record)
     value_labels = [label for label in _VALUES if label in record]
     if len(value_labels) != 1:
@@ -92,7 +92,7 @@ def read_command(records: Any) -> dict[str, Any]:
         fields["n"] = name
     if time_s := _number(record, "bt") + _number(record, "t"):
         if time_s < ABSOLUTE_S:
-            raise Refused(f"found the time {time_s:g}, relative to now, expected seconds since 1970 or none")
+            raise Refused(f"found the relative time {time_s:g}, expected seconds since 1970 or no time")
         fields["t"] = time_s * 1000
     return fields
 
@@ -101,10 +101,10 @@ def _check_labels(record: Mapping[Any, Any]) -> None:
     """Reject unsupported versions, sums and unknown must-understand labels. Others are ignored (§4.4)."""
     for name in record:
         if not isinstance(name, str) or (name.endswith("_") and name not in _KNOWN):
-            raise Refused(f"found {described(name)}, expected fields of SenML")
+            raise Refused(f"found {described(name)}, expected a SenML label")
     version = record.get("bver", VERSION)
     if type(version) is not int or not 0 < version <= VERSION:
-        raise Refused(f"found SenML of version {described(version)}, expected {VERSION}")
+        raise Refused(f"found SenML version {described(version)}, expected {VERSION}")
     for name in ("s", "bs"):
         if name in record:
             raise Refused(f"found a sum ({name}), expected a value")
@@ -132,5 +132,5 @@ def _number(record: Mapping[str, Any], label: str) -> Any:
 def _text(record: Mapping[str, Any], label: str) -> str:
     content = record.get(label, "")
     if not isinstance(content, str):
-        raise Refused(f"found {described(content)} as {label}, expected a text")
+        raise Refused(f"found {described(content)} as {label}, expected a string")
     return content

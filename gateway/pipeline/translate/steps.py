@@ -52,7 +52,7 @@ def number_of(text: Leaf) -> Leaf:
 def _positive(text: str) -> Leaf | Absent:
     number = _whole(text)
     if not isinstance(number, int) or number < 1:
-        raise ValueError("expected a whole number from 1 on")
+        raise ValueError("expected a positive integer")
     return number
 
 
@@ -88,7 +88,7 @@ def _target_type(reference: str) -> Leaf | Absent:
 def _whole(text: str) -> Leaf | Absent:
     number = number_of(text)
     if not isinstance(number, int | Decimal) or number != int(number):
-        raise ValueError("expected a whole number")
+        raise ValueError("expected an integer")
     return int(number)
 
 
@@ -140,7 +140,7 @@ def _table(table: Mapping[str, Any] | Sequence[str]) -> Step:
     exact = {code: output for code, output in table.items() if ANY not in code}
     patterns = [(*code.split(ANY, 1), output) for code, output in table.items() if ANY in code]
 
-    def look_up(value: Any) -> Any:
+    def translate_code(value: Any) -> Any:
         text = plain_text(value)
         if text in exact:
             output = exact[text]
@@ -151,7 +151,7 @@ def _table(table: Mapping[str, Any] | Sequence[str]) -> Step:
                 return ABSENT if template is None else _with(template, rest)
         raise ValueError(f"expected one of {', '.join(exact)}")
 
-    return look_up
+    return translate_code
 
 
 def _with(template: Any, rest: str) -> Any:

@@ -67,9 +67,11 @@ def compile_text(text: str) -> Callable[[Mapping[str, Any]], bytes]:
         _check(tree, is_in_loop=False)
         template = environment.from_string(tree)
     except TemplateSyntaxError as error:
-        raise TemplateError((error.message or "").rstrip("."), "a template", line=error.lineno) from None
+        raise TemplateError(
+            (error.message or "").rstrip("."), "valid template syntax", line=error.lineno
+        ) from None
     except RecursionError:
-        raise TemplateError("a template nested too deeply", "a flatter one") from None
+        raise TemplateError("a template nested too deeply", "less nesting") from None
 
     def write(names: Mapping[str, Any]) -> bytes:
         chunks: list[str] = []
@@ -79,12 +81,14 @@ def compile_text(text: str) -> Callable[[Mapping[str, Any]], bytes]:
                 chunks.append(chunk)
                 length += len(chunk)
                 if length > OUTPUT_CHARACTERS_MAX:
-                    raise TemplateError("a text without end", f"at most {OUTPUT_CHARACTERS_MAX} characters")
+                    raise TemplateError("too much output", f"at most {OUTPUT_CHARACTERS_MAX} characters")
             return "".join(chunks).encode()
         except TemplateError:
             raise
         except Exception as error:  # noqa: BLE001 - operators can raise anything for unsuitable values
-            raise TemplateError(str(error) or type(error).__name__, "a template for all values") from None
+            raise TemplateError(
+                str(error) or type(error).__name__, "a template that can render all values"
+            ) from None
 
     return write
 
@@ -95,10 +99,10 @@ def _check(node: nodes.Node, *, is_in_loop: bool) -> None:
     if kind not in NODES:
         raise TemplateError(f"{kind.lower()} in a template", "values, filters, if and for", line=node.lineno)
     if kind == "Name" and getattr(node, "name", "") == "self":
-        raise TemplateError("'self'", "names of values", line=node.lineno)
+        raise TemplateError("'self'", "a variable name", line=node.lineno)
     if kind == "For":
         if is_in_loop or getattr(node, "recursive", False):
-            raise TemplateError("a loop in a loop", "one loop at a time", line=node.lineno)
+            raise TemplateError("a nested loop", "no nested loops", line=node.lineno)
         is_in_loop = True
     for node_kind, allowed in (("Filter", FILTERS), ("Test", TESTS)):
         name = getattr(node, "name", "")
@@ -138,10 +142,10 @@ def _environment() -> Environment:
 
         def call_binop(self, context: Any, operator: str, left: Any, right: Any) -> Any:
             if not isinstance(left, int | float) or not isinstance(right, int | float):
-                raise TypeError(f"{_named(left)} {operator} {_named(right)}: arithmetic is for numbers")
+                raise TypeError(f"{_named(left)} {operator} {_named(right)}: arithmetic requires numbers")
             result = super().call_binop(context, operator, left, right)
             if isinstance(result, int) and result.bit_length() > INTEGER_BITS_MAX:
-                raise OverflowError(f"a whole number of {result.bit_length()} bits")
+                raise OverflowError(f"an integer of {result.bit_length()} bits")
             return result
 
     environment = Closed(
@@ -171,7 +175,7 @@ def _joined(values: Iterable[Any], separator: str = "") -> str:
     texts = [str(_finalize(value)) for value in values]
     length = sum(map(len, texts)) + len(separator) * len(texts)
     if length > OUTPUT_CHARACTERS_MAX:
-        raise OverflowError(f"a text of {length} characters")
+        raise OverflowError(f"a string of {length} characters")
     return separator.join(texts)
 
 

@@ -53,7 +53,9 @@ class TopicTemplate:
         ]
         problems += [
             Problem(
-                ("topic",), f"{{{name}}}, which {_owner(values)} does not have", "a placeholder that it has"
+                ("topic",),
+                f"{{{name}}}, which {_owner(values)} does not have",
+                "a placeholder that it defines",
             )
             for name in self.names
             if name not in values
@@ -105,7 +107,7 @@ def check_topic(text: str, *, attributes: Collection[str] = ()) -> list[Problem]
     for match in _PIECE.finditer(text):
         if match[2]:
             problems.append(
-                Problem(("topic",), f"{match[2]!r} alone at character {match.start() + 1}", "{name}")
+                Problem(("topic",), f"an unmatched {match[2]!r} at character {match.start() + 1}", "{name}")
             )
         elif match[1] not in allowed:
             expected = f"one of {', '.join(f'{{{name}}}' for name in allowed)}{nearest(match[1], allowed)}"
@@ -162,7 +164,7 @@ def _owner(values: Mapping[str, str]) -> str:
 
 def _fault_of_name(name: str, value: str) -> str:
     if not value:
-        return "nothing in it"
+        return "no characters"
     if name in IDENTITY and "/" in value:
         return "a '/'"
     return _fault_of_characters(value)
@@ -175,7 +177,7 @@ def _fault_of_topic(text: str, encoded: bytes) -> str:
     if "" in text.split("/")[1:-1] or text == "/":
         return "it has an empty level"
     if len(encoded) > TOPIC_BYTES_MAX:
-        return f"it has {len(encoded)} bytes, {TOPIC_BYTES_MAX} are allowed"
+        return f"it has {len(encoded)} bytes, and the limit is {TOPIC_BYTES_MAX}"
     return _fault_of_characters(text)
 
 

@@ -51,7 +51,7 @@ class Translator:
     def backward(self, topic: bytes, payload: bytes) -> ParsedCommand | Refusal:
         """Parse a message as a command, or return the reason for rejecting it. Never raises."""
         if self.commands is None:
-            return Refusal(reason="nothing here takes commands", target=topic.decode(errors="replace"))
+            return Refusal(reason="commands are not configured", target=topic.decode(errors="replace"))
         return self.commands.backward(topic, payload)
 
     @property
@@ -107,7 +107,7 @@ def compile_map(translation: TranslationMap, layouts: Iterable[Layout] = ()) -> 
             first = topics.setdefault(topic, owner)
             if first != owner:
                 conflict = f"{topic.decode()!r} for {first} and for {owner}"
-                problems[Problem(("topic",), conflict, "a topic of its own for each")] = None
+                problems[Problem(("topic",), conflict, "a unique topic for each")] = None
     if problems:
         raise RuleError(problems)
     return translator

@@ -137,7 +137,7 @@ def question_of(query: str, now_ns: int, time_zone: str | None = None) -> Questi
     if unknown := sorted(set(fields) - set(_KEYS)):
         raise QuestionError(f"unknown parameter {shown(unknown[0])}, expected {', '.join(_KEYS)}")
     if twice := [key for key, values in fields.items() if key != "tag" and len(values) > 1]:
-        raise QuestionError(f"{twice[0]}: found {len(fields[twice[0]])} of it, expected one")
+        raise QuestionError(f"{twice[0]}: found {len(fields[twice[0]])} values, expected one")
     parameters = {key: values[0] for key, values in fields.items() if key != "tag"}
     return make_question(fields.get("tag", []), parameters, now_ns, zone_for(parameters, time_zone))
 
@@ -164,7 +164,9 @@ def make_question(
     every, offset = parameters.get("every", "").strip(), parameters.get("offset", "")
     functions = _functions(parameters.get("with", ""))
     if not every and (functions or offset):
-        raise QuestionError(f"{'with' if functions else 'offset'}: found it without every, expected both")
+        raise QuestionError(
+            f"{'with' if functions else 'offset'}: found it without every, expected both parameters"
+        )
     start, end = parameters.get("from") or _FROM_DEFAULT, parameters.get("to") or "now"
     of_dates = zone if every in CALENDAR_UNITS or offset or parameters.get("zone") else None
     from_ns = _said("from", lambda text: moment_ns(text, now_ns, of_dates), start)
@@ -187,11 +189,12 @@ def make_question(
     from_ns, to_ns = from_ns - from_ns % _TICK_NS, to_ns - to_ns % _TICK_NS
     if from_ns >= to_ns:
         raise QuestionError(
-            f"from: found {rfc3339(from_ns)}, expected a time before {rfc3339(to_ns)} (to, at most now)"
+            f"from: found {rfc3339(from_ns)}, expected a time before {rfc3339(to_ns)} (the earlier of 'to' "
+            "and now)"
         )
     limit = parameters.get("limit") or str(LIMIT_DEFAULT)
     if not (limit.isascii() and limit.isdigit() and len(limit) < 9 and 0 < int(limit) <= LIMIT_MAX):
-        raise QuestionError(f"limit: found {shown(limit)}, expected a whole number from 1 to {LIMIT_MAX}")
+        raise QuestionError(f"limit: found {shown(limit)}, expected an integer from 1 to {LIMIT_MAX}")
     return Question(
         wanted=match.covers,
         from_ns=from_ns,
@@ -256,7 +259,7 @@ def _match(tags: tuple[str, ...]) -> Match:
     if not tags or not all(tags):
         raise QuestionError("tag: found none, expected device/tag, such as pump-07/speed or pump-*/*")
     if len(tags) > TAGS_MAX:
-        raise QuestionError(f"tag: found {len(tags)} of it, expected at most {TAGS_MAX}")
+        raise QuestionError(f"tag: found {len(tags)} patterns, expected at most {TAGS_MAX}")
     if problems := check_match(tags):
         problem = problems[0]
         raise QuestionError(f"tag: found {problem.found}, expected {problem.expected}")

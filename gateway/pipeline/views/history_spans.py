@@ -66,7 +66,8 @@ def _local(every: str, every_ns: int) -> Every | None:
 def _with_offset(local: Every | None, every: str, offset: str) -> Every:
     if local is None:
         raise ValueError(
-            f"offset: found it with every {shown(every)}, expected a part of a day, or whole days"
+            f"offset: found it with every {shown(every)}, expected an interval that divides a day, or "
+            "whole days"
         )
     try:
         offset_s, rest_ns = divmod(length_ns(offset), NS_PER_S)

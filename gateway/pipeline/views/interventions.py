@@ -28,7 +28,7 @@ class InterventionView(msgspec.Struct, frozen=True, kw_only=True):
         value = "" if self.value is None else f" as {self.value}"
         until = "" if self.until is None else f" until {self.until}"
         reason = f": {self.why}" if self.why else ""
-        missing_note = "" if self.is_known else " (the configuration has no such tag now)"
+        missing_note = "" if self.is_known else " (this tag is no longer configured)"
         return f"{self.tag} {self.kind}{value} by {self.by} since {self.since}{until}{reason}{missing_note}"
 
 

@@ -140,37 +140,35 @@ class WindowFilling(Service[WindowPlan]):
             self._has_asked = True
             self._ask(self._waiting[0], self._waiting[0].question(), {})
 
-    def _ask(self, together: _Together, query: Question, buckets: _Found) -> None:
-        self._asked = together
+    def _ask(self, merged_query: _Together, query: Question, buckets: _Found) -> None:
+        self._asked = merged_query
 
-        def answered(page: Page) -> None:
+        def on_page(page: Page) -> None:
             for row in page.rows:
                 assert isinstance(row, Bucket)
                 buckets.setdefault(row.point.name, []).append(row)
             if page.after:
-                self._ask(together, msgspec.structs.replace(query, after=page.after), buckets)
+                self._ask(merged_query, msgspec.structs.replace(query, after=page.after), buckets)
             else:
-                together.put(buckets)
+                merged_query.put(buckets)
                 self._next()
 
         def failed(code: int, reason: str) -> None:
-            if code == TOO_LONG and len(together.missing) > 1:
+            if code == TOO_LONG and len(merged_query.missing) > 1:
                 self._ask_one_by_one()
                 return
-            _log.warning(
-                "spans under way stay partial: the history does not answer", extra={"reason": reason}
-            )
+            _log.warning("history query failed: the current spans remain partial", extra={"reason": reason})
             self._next()
 
-        cancel = self._history.ask(query, done=answered, failed=failed)
+        cancel = self._history.ask(query, done=on_page, failed=failed)
         if cancel is None:  # too many queries are running: retry in a second
             self._asked = None
-        elif self._asked is together:  # otherwise the query completed synchronously
+        elif self._asked is merged_query:  # otherwise the query completed synchronously
             self._give_up = cancel
 
     def _ask_one_by_one(self) -> None:
         """Split the queued queries, because reading the history for many devices at once takes too long."""
-        alone = [_Together(gap) for together in self._waiting for gap in together.missing]
+        alone = [_Together(gap) for merged_query in self._waiting for gap in merged_query.missing]
         self._waiting.clear()
         self._waiting.extend(alone)
         self._rows_max, self._asked, self._give_up = 1, None, None

@@ -270,13 +270,13 @@ class LateGroup:
     def missing(self) -> Iterator[Missing]:
         """Yield each time range that is missing before the tags' first values, once."""
         first, self._first_ns, newest = self._first_ns, {}, self._spans[-1]
-        together: dict[tuple[int, int], list[MissingTag]] = {}
+        tags_by_range: dict[tuple[int, int], list[MissingTag]] = {}
         for column, to_ns in first.items():
             tag, from_ns = self.plan.tags[column], newest.unknown_from_ns.get(column, newest.start_ns)
             if from_ns < to_ns:
                 missing = MissingTag(column, self.plan.sources[tag.source], tag.column, tag.function)
-                together.setdefault((from_ns, to_ns), []).append(missing)
-        for (from_ns, to_ns), tags in together.items():
+                tags_by_range.setdefault((from_ns, to_ns), []).append(missing)
+        for (from_ns, to_ns), tags in tags_by_range.items():
             yield Missing(
                 tags,
                 from_ns=from_ns,

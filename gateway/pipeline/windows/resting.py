@@ -73,13 +73,13 @@ class RunningTags:
         """
         columns: dict[tuple[int, int | None], list[int]] = {}
         if self._awake is None:
-            standings = self._standings
-            if any(progress.first_ns is not None for progress in standings):
+            progresses = self._standings
+            if any(progress.first_ns is not None for progress in progresses):
                 for index, which in enumerate(self._which_of()):
-                    progress = standings[which]
+                    progress = progresses[which]
                     if progress.first_ns is not None:
                         columns.setdefault((progress.first_ns, progress.unknown_from_ns), []).append(index)
-                self._standings = [progress._replace(first_ns=None) for progress in standings]
+                self._standings = [progress._replace(first_ns=None) for progress in progresses]
             return columns
         for index, running in enumerate(self._awake):
             first_ns, running.first_ns = running.first_ns, None
@@ -95,21 +95,23 @@ class RunningTags:
 
     def rest(self) -> None:
         """Pack the tags until they are needed again."""
-        awake = self._awake
-        if awake is None or not self._can_rest:
+        unpacked_tags = self._awake
+        if unpacked_tags is None or not self._can_rest:
             return
-        standings: dict[tuple[Any, ...], int] = {}
-        which = [standings.setdefault(progress, len(standings)) for progress in map(_standing, awake)]
+        progresses: dict[tuple[Any, ...], int] = {}
+        which = [
+            progresses.setdefault(progress, len(progresses)) for progress in map(_standing, unpacked_tags)
+        ]
         try:
             befores, states = (
-                [running.before for running in awake],
-                pack_states([running.state for running in awake], self._places),
+                [running.before for running in unpacked_tags],
+                pack_states([running.state for running in unpacked_tags], self._places),
             )
             self._befores = _pack(befores) if any(befores) else b""
         except OverflowError:  # an integer beyond 64 bits
             return
-        self._standings = [SpanProgress(*progress) for progress in standings]
-        self._which = _pack(which) if len(standings) > 1 else b""
+        self._standings = [SpanProgress(*progress) for progress in progresses]
+        self._which = _pack(which) if len(progresses) > 1 else b""
         self._states, self._awake = states, None
 
     @property
