@@ -82,9 +82,9 @@ def _stopped(problem: str, context: str, mark: Any, line: str) -> Mistake | None
     if line[column : column + 1] in _FIRST_OF_NONE and column < len(line):
         return Mistake(mark.line, column, f"a string that starts with {line[column]}", "quotes around it")
     if "block" in context and problem.startswith("did not find expected") and not line[: mark.column].strip():
-        found = f"a line that starts in column {mark.column + 1}"
+        found_text = f"a line that starts in column {mark.column + 1}"
         return Mistake(
-            mark.line, mark.column, found, "the same indentation as the other entries of its block"
+            mark.line, mark.column, found_text, "the same indentation as the other entries of its block"
         )
     return None
 

@@ -159,7 +159,7 @@ class Topics:
         if first == use or (first.place, use.place) in self._clashes:
             return
         self._clashes.add((first.place, use.place))
-        found = f"the topic '{clip(topic)}' for {use.owner} ({use.purpose})"
+        found_text = f"the topic '{clip(topic)}' for {use.owner} ({use.purpose})"
         if first.place == use.place:
             is_of_tag = "/" in use.owner or " of " in use.owner
             part = "{device} and {tag}" if is_of_tag else "{device}"
@@ -172,7 +172,7 @@ class Topics:
             expected = f"another topic: it is already the topic of {first.owner} ({first.purpose})"
         if first.place != use.place:
             expected += f" (first: {first.place})"
-        self._faults.add((use.place, found, expected))
+        self._faults.add((use.place, found_text, expected))
 
 
 def topic_of(text: str, names: Mapping[str, str]) -> str:
