@@ -1,6 +1,7 @@
-"""Checks whether the gateway would start after the switch, in a process with the rights of its user.
+"""Checks whether the gateway would start after a restore, in a subprocess that runs as the gateway's user.
 
-That process builds a view of the file system from links, in which the staged files have their final names.
+The subprocess builds a view of the file system from symbolic links, in which the staged files have their
+final names.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from gateway.features.backup.root_writes import descriptor_path, pinned, read_fi
 
 CHECK_S: Final = 240.0  # within the time that systemd allows for a start
 _LOOPBACK: Final = frozenset({"127.0.0.1", "::1", "localhost"})
-_IN_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - only the parent of a folder that tempfile makes
+_IN_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - only the parent of a directory that tempfile creates
 
 
 class _Question(msgspec.Struct, frozen=True, kw_only=True):
@@ -45,41 +46,46 @@ class _Question(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StartCheck(msgspec.Struct, frozen=True, kw_only=True):
-    """The result. `has_console` and `has_fleet` are None if the configuration has errors."""
+    """Result of the start check. `has_console` and `has_fleet` are None if the configuration has errors."""
 
     errors: tuple[str, ...] = ()  # as `gateway check` prints them
-    has_console: bool | None = None  # with TLS
-    has_fleet: bool | None = None  # as a member
-    lacking: tuple[str, ...] = ()  # see `Files.lacking`
+    has_console: bool | None = None  # whether the console is served with TLS on a non-loopback address
+    has_fleet: bool | None = None  # whether the gateway is a member of a fleet
+    lacking: tuple[str, ...] = ()  # missing files, see `Files.lacking`
 
     @property
     def lacks_only_files(self) -> bool:
-        """Whether each error is a file that the user can supply afterwards, such as a secret."""
+        """Whether every error is about a missing file that the user can supply afterwards,
+        such as a secret.
+        """
         return all(os.strerror(errno.ENOENT) in error for error in self.errors)
 
 
 def check_start(
     config: Path, state: Path, replaced: Mapping[Path, Path | None], user: GatewayUser, *, starts_now: bool
 ) -> StartCheck:
-    """Check the gateway as if each path in `replaced` were its staged copy, or gone for None.
+    """Check the gateway as if each path in `replaced` were its staged copy, or were removed if that is None.
 
-    `starts_now`: an address that another program uses is an error too. Raises `BackupError`, `OSError`.
+    If `starts_now` is true, an address that another program is using is also an error. Raises `BackupError`
+    or `OSError`.
     """
-    question = _Question(
+    request = _Question(
         config=str(config),
         state=str(state),
         replaced={str(path): None if new is None else str(new) for path, new in replaced.items()},
         starts_now=starts_now,
     )
-    with tempfile.TemporaryDirectory(dir=_IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None) as handed:
+    with tempfile.TemporaryDirectory(
+        dir=_IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None
+    ) as credentials_dir:
         environment = dict(os.environ)
         if user.is_another:
-            _hand_credentials((replaced.get(config) or config) / CREDENTIALS, Path(handed), user)
-            environment["CREDENTIALS_DIRECTORY"] = handed
+            _hand_credentials((replaced.get(config) or config) / CREDENTIALS, Path(credentials_dir), user)
+            environment["CREDENTIALS_DIRECTORY"] = credentials_dir
         try:
-            done = subprocess.run(  # noqa: S603 - this program
+            done = subprocess.run(  # noqa: S603 - runs this module
                 python_command("-B", "-m", __spec__.name),
-                input=msgspec.json.encode(question),
+                input=msgspec.json.encode(request),
                 capture_output=True,
                 check=False,
                 timeout=CHECK_S,
@@ -89,18 +95,25 @@ def check_start(
                 extra_groups=user.groups if user.is_another else None,
             )
         except subprocess.TimeoutExpired:
-            return StartCheck(errors=(f"the check did not end within {CHECK_S:g} s",))
+            return StartCheck(errors=(f"the check timed out after {CHECK_S:g} s",))
         if done.returncode:
-            lines = done.stderr.decode(errors="replace").strip().splitlines() or [f"code {done.returncode}"]
+            lines = done.stderr.decode(errors="replace").strip().splitlines() or [
+                f"exit code {done.returncode}"
+            ]
             raise BackupError(
                 f"the restored configuration cannot be checked: {lines[-1]}: nothing was changed"
             )
-        output = done.stdout.replace(f"{handed}/{PREFIX}".encode(), f"{config / CREDENTIALS}/".encode())
+        output = done.stdout.replace(
+            f"{credentials_dir}/{PREFIX}".encode(), f"{config / CREDENTIALS}/".encode()
+        )
     return msgspec.json.decode(output, type=StartCheck)
 
 
-def _hand_credentials(folder: Path, handed: Path, user: GatewayUser) -> None:
-    """Copy root's credentials for the user, as systemd does. Links are followed only in root's own folder."""
+def _hand_credentials(folder: Path, credentials_dir: Path, user: GatewayUser) -> None:
+    """Copy root's credentials for the gateway's user, as systemd does.
+
+    Symbolic links are followed only if root owns the folder.
+    """
     if folder.is_symlink() or not folder.is_dir():
         return
     with pinned(folder) as alias:
@@ -109,36 +122,36 @@ def _hand_credentials(folder: Path, handed: Path, user: GatewayUser) -> None:
         follows_links = is_roots(descriptor)
         for path in descriptor_path(descriptor).iterdir():
             if path.is_file() and (follows_links or not path.is_symlink()):
-                copy = handed / f"{PREFIX}{path.name}"
+                copy = credentials_dir / f"{PREFIX}{path.name}"
                 copy.write_bytes(path.read_bytes() if follows_links else read_file(folder / path.name))
                 copy.chmod(0o400)
                 os.chown(copy, user.uid, user.gid)
     finally:
         os.close(descriptor)
-    handed.chmod(0o711)
+    credentials_dir.chmod(0o711)
 
 
 class _View:
-    """A copy of the file system, made of links, as it will be after the switch."""
+    """A view of the file system as it will be after the restore, built from symbolic links."""
 
-    def __init__(self, question: _Question, root: Path) -> None:
+    def __init__(self, request: _Question, root: Path) -> None:
         self._root: Final = root
-        self._config: Final = Path(question.config)
-        self._homes: Final = (self._config, Path(question.state))
+        self._config: Final = Path(request.config)
+        self._homes: Final = (self._config, Path(request.state))
         self._replaced: Final = {
-            Path(path): None if new is None else Path(new) for path, new in question.replaced.items()
+            Path(path): None if new is None else Path(new) for path, new in request.replaced.items()
         }
-        self._ways: Final = {folder for home in self._homes for folder in (home, *home.parents)}
+        self._ways: Final = {folder for base_dir in self._homes for folder in (base_dir, *base_dir.parents)}
         self._mirror(Path("/"), Path("/"))
 
     def of(self, path: Path) -> Path:
-        """Return where an absolute path is in the view."""
+        """Return the location of an absolute path in the view."""
         return Path(self._root, *path.parts[1:])
 
     def _mirror(self, path: Path, source: Path) -> None:
         try:
             names = {entry.name for entry in source.iterdir()}
-        except (FileNotFoundError, PermissionError):  # the check reports the files that it misses there
+        except (FileNotFoundError, PermissionError):  # the check reports any files that it needs from there
             names = set()
         names |= {other.name for other in (*self._replaced, *self._ways) if other.parent == path != other}
         for name in names:
@@ -148,7 +161,8 @@ class _View:
                 continue
             is_config = entry.is_relative_to(self._config)
             is_open = is_config and os.access(real, os.R_OK) and not real.is_symlink()
-            if entry in self._ways or (is_open and real.is_dir()):  # `**` in an include follows no link
+            # `**` in an include does not follow symbolic links
+            if entry in self._ways or (is_open and real.is_dir()):
                 self.of(entry).mkdir()
                 self._mirror(entry, real)
             elif is_open and entry.suffix in YAML_SUFFIXES and real.is_file():
@@ -157,27 +171,27 @@ class _View:
                 self.of(entry).symlink_to(real)
 
     def _redirected(self, text: bytes) -> bytes:
-        """Make absolute paths into the configuration or the state point into the view."""
-        homes = b"|".join(re.escape(os.fsencode(home)) for home in self._homes)
-        return re.sub(rb"(?<![\w./-])(?=(?:%s)/)" % homes, lambda _: os.fsencode(self._root), text)
+        """Rewrite absolute paths in the configuration or state directory so that they point into the view."""
+        base_dirs = b"|".join(re.escape(os.fsencode(base_dir)) for base_dir in self._homes)
+        return re.sub(rb"(?<![\w./-])(?=(?:%s)/)" % base_dirs, lambda _: os.fsencode(self._root), text)
 
 
-def _answer(question: _Question, root: Path) -> StartCheck:
+def _answer(request: _Question, root: Path) -> StartCheck:
     from gateway.config.load import ConfigErrors, load
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.kinds import kinds
 
-    view = _View(question, root)
+    view = _View(request, root)
     try:
-        site = load(view.of(Path(question.config)), kinds(state=view.of(Path(question.state))))
+        site = load(view.of(Path(request.config)), kinds(state=view.of(Path(request.state))))
         compile_site(site)
-    except ConfigErrors as found:
-        return StartCheck(errors=tuple(error.replace(str(root), "") for error in found.errors))
-    fault = _listen_fault(site.http.host, site.http.port, starts_now=question.starts_now)
+    except ConfigErrors as config_errors:
+        return StartCheck(errors=tuple(error.replace(str(root), "") for error in config_errors.errors))
+    listen_error = _listen_fault(site.http.host, site.http.port, starts_now=request.starts_now)
     return StartCheck(
-        errors=(fault,) if fault else (),
+        errors=(listen_error,) if listen_error else (),
         has_console=site.console.tls == "auto" and site.console.listen.host not in _LOOPBACK,
-        has_fleet=_is_fleet_member(view.of(Path(question.config))),
+        has_fleet=_is_fleet_member(view.of(Path(request.config))),
         lacking=tuple(line.replace(str(root), "") for line in _lacking(site)),
     )
 
@@ -188,33 +202,40 @@ def _lacking(site: Site) -> Iterator[str]:
             try:
                 yield from feature.load(reference)(site)
             except Exception as error:  # noqa: BLE001 - reported; it must not prevent the restore
-                yield f"unknown files of feature {feature.name}, which fails: {type(error).__name__}: {error}"
+                yield (
+                    f"unknown files of feature {feature.name}, whose check "
+                    f"failed: {type(error).__name__}: {error}"
+                )
 
 
 def _is_fleet_member(config: Path) -> bool:
-    """Return whether a configuration needs a fleet identity. Backups of earlier releases do not say."""
+    """Return whether a configuration needs a fleet identity.
+
+    Backups of earlier releases do not record this.
+    """
     root = read_files(main_file(config), Collector(), [])
     nodes = list(walk(root, ("fleet", "server")))  # a `server` that is a scalar is null
     return sum(not isinstance(node, Scalar) for node in nodes) == 1
 
 
 def _listen_fault(host: str, port: int, *, starts_now: bool) -> str:
-    """Return why the HTTP service could not listen, which ends a start; "" if it can."""
+    """Return why the HTTP service cannot listen, which would abort the start, or "" if it can."""
     try:
         family, kind, _protocol, _name, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
         with socket.socket(family, kind) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind(address)
     except OSError as error:
-        if starts_now or error.errno not in {errno.EADDRINUSE, errno.EACCES}:  # the service may use low ports
+        # the service may be allowed to bind privileged ports
+        if starts_now or error.errno not in {errno.EADDRINUSE, errno.EACCES}:
             return f"http: cannot listen on {host}:{port}: {error.strerror}"
     return ""
 
 
 def _main() -> None:
-    question = msgspec.json.decode(sys.stdin.buffer.read(), type=_Question)
+    request = msgspec.json.decode(sys.stdin.buffer.read(), type=_Question)
     with tempfile.TemporaryDirectory() as root:
-        sys.stdout.buffer.write(msgspec.json.encode(_answer(question, Path(root).resolve())))
+        sys.stdout.buffer.write(msgspec.json.encode(_answer(request, Path(root).resolve())))
 
 
 if __name__ == "__main__":

@@ -1,7 +1,8 @@
-"""Puts prepared directories in the places of others: all of them or none, whatever happens in between.
+"""Replaces directories with staged ones atomically: all or none, even after a crash.
 
-What shall be renamed is written down first, durably. From then on it will be done: by whoever looks next
-where the one who began was stopped. Before, nothing but files under names that nobody reads was written.
+The planned renames are first recorded durably in an intent file. From then on they will be completed, by the
+next process that finds the file if the original one is interrupted. Before that, files are only written under
+staging names that nothing reads.
 """
 
 from __future__ import annotations
@@ -26,34 +27,36 @@ _files = RealFileSystem()
 
 
 class Swap(msgspec.Struct, frozen=True, kw_only=True):
-    """One place. What is there goes to `aside`; `staged`, where there is something, comes there."""
+    """The replacement of one path: the existing entry moves to `aside`, and `staged`, if any, moves to
+    `place`.
+    """
 
     place: str
-    aside: str | None  # None: nothing was there
-    staged: str | None  # None: nothing comes there
+    aside: str | None  # None if the path did not exist
+    staged: str | None  # None if nothing replaces it
 
 
 class Intent(msgspec.Struct, frozen=True, kw_only=True):
-    """What a restore is about to do."""
+    """The renames that a restore is about to perform."""
 
     backup: str
     swaps: tuple[Swap, ...]
 
 
-def staged_path(place: Path) -> Path:
-    """Where what shall come to `place` is prepared."""
-    return place.with_name(place.name + STAGED)
+def staged_path(target: Path) -> Path:
+    """Return the path at which the replacement for `target` is staged."""
+    return target.with_name(target.name + STAGED)
 
 
 @contextmanager
 def locked(state: Path) -> Iterator[None]:
-    """Keep a gateway and another restore out of a state directory. Raises `BackupError`."""
+    """Lock a state directory against a gateway and other restores. Raises `BackupError`."""
     try:
         lock = take_lock(state / LOCK)
     except StorageError as error:
         raise BackupError(f"{state} is in use: stop the gateway first ({error})") from error
     except OSError as error:
-        raise BackupError(f"{state} cannot be locked: {error.filename}: {error.strerror}") from error
+        raise BackupError(f"cannot lock {state}: {error.filename}: {error.strerror}") from error
     try:
         yield
     finally:
@@ -76,7 +79,7 @@ def take_lock(path: Path) -> File:
 
 
 def write_intent(state: Path, intent: Intent) -> None:
-    """From here on it will be done. Raises `OSError`."""
+    """Write the intent file durably, which commits the restore. Raises `OSError`."""
     path = state / INTENT
     draft = path.with_name(INTENT + STAGED)
     remove_tree(draft)
@@ -88,7 +91,10 @@ def write_intent(state: Path, intent: Intent) -> None:
 
 
 def finish(state: Path) -> Intent | None:
-    """Do what a restore was about to do; None where there is nothing. Needs the lock; raises `OSError`."""
+    """Complete the renames in the intent file and return the intent, or None if there is no such file.
+
+    The caller must hold the lock. Raises `OSError`.
+    """
     path = state / INTENT
     try:
         with open(open_file(path, os.O_RDONLY), "rb") as file:
@@ -97,18 +103,18 @@ def finish(state: Path) -> Intent | None:
     except FileNotFoundError:
         return None
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise BackupError(f"{path}: cannot be understood: {error}; look at it, then remove it") from error
+        raise BackupError(f"{path}: cannot be parsed: {error}; inspect the file, then remove it") from error
     author = GatewayUser.of(state)
     if author.uid != status.st_uid:
         author = GatewayUser(status.st_uid, status.st_gid)
     with author.acting():  # the file can name any path, so it gets only the rights of its owner
         for swap in intent.swaps:
-            place = Path(swap.place)
+            target = Path(swap.place)
             if swap.aside is not None and not os.path.lexists(swap.aside):
-                _rename(place, Path(swap.aside))
+                _rename(target, Path(swap.aside))
             if swap.staged is not None and os.path.lexists(swap.staged):
-                _rename(Path(swap.staged), place)
-            _files.sync_directory(place.parent)
+                _rename(Path(swap.staged), target)
+            _files.sync_directory(target.parent)
     with pinned(path) as alias:
         _files.unlink(alias)
     _files.sync_directory(state)
@@ -116,23 +122,23 @@ def finish(state: Path) -> Intent | None:
 
 
 def roll_back(state: Path, intent: Intent) -> None:
-    """Undo the renames of a `finish` that failed. After a crash in here, `finish` still completes them.
+    """Undo the renames of a failed `finish`. If this is interrupted, `finish` still completes the renames.
 
-    Needs the lock. Raises `OSError`.
+    The caller must hold the lock. Raises `OSError`.
     """
     for swap in reversed(intent.swaps):
-        place = Path(swap.place)
+        target = Path(swap.place)
         if swap.staged is not None and not os.path.lexists(swap.staged):
-            _rename(place, Path(swap.staged))
+            _rename(target, Path(swap.staged))
         if swap.aside is not None and os.path.lexists(swap.aside):
-            _rename(Path(swap.aside), place)
-        _files.sync_directory(place.parent)
+            _rename(Path(swap.aside), target)
+        _files.sync_directory(target.parent)
     remove_tree(state / INTENT)
     _files.sync_directory(state)
 
 
 def finish_if_begun(state: Path) -> Intent | None:
-    """For a start: finish what a restore was stopped in. Raises `BackupError`."""
+    """Complete an interrupted restore at startup, if there is one. Raises `BackupError`."""
     if not (state / INTENT).exists():
         return None
     with locked(state):
@@ -140,8 +146,8 @@ def finish_if_begun(state: Path) -> Intent | None:
             return finish(state)
         except OSError as error:
             raise BackupError(
-                f"a restore into {state} was stopped in the middle and cannot be finished by this user:"
-                f" {error}; run `gateway restore --finish --state {state}` as the one who began it"
+                f"a restore into {state} was interrupted and cannot be finished by this user: {error}; run "
+                f"`gateway restore --finish --state {state}` as the user who started it"
             ) from error
 
 
@@ -149,7 +155,7 @@ def remove_tree(path: Path) -> None:
     """Remove a file, a link, or a directory with everything in it, if it exists."""
     with suppress(FileNotFoundError), pinned(path) as alias:
         if alias.is_dir() and not alias.is_symlink():
-            shutil.rmtree(alias)  # works with descriptors, and follows no link
+            shutil.rmtree(alias)  # uses file descriptors and does not follow symbolic links
         else:
             alias.unlink()
 

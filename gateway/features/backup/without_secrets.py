@@ -7,8 +7,9 @@ import re
 from pathlib import Path
 from typing import Final
 
-PRIVATE_KEY: Final = b"PRIVATE KEY-----"  # RFC 7468 §10, §11 and the older kinds
-KEY_SUFFIXES: Final = (".key", ".p12", ".pfx")  # of files that are a secret, whatever they hold
+PRIVATE_KEY: Final = b"PRIVATE KEY-----"  # RFC 7468 §10, §11 and the older key formats
+# files with these suffixes are secrets regardless of their content
+KEY_SUFFIXES: Final = (".key", ".p12", ".pfx")
 PRIVATE_KEY_LOOK_BYTES: Final = 1 << 18
 _CHUNK_BYTES: Final = 1 << 20
 _YAML_NAME: Final = re.compile(r"(?i).*\.ya?ml(\W[^/]*)?")  # also gateway.yaml.by-hand and gateway.yaml~
@@ -17,7 +18,7 @@ _SWAP_NAME: Final = re.compile(r"(.*/)?\..*\.sw[a-p]")
 
 
 def undeclared_secret(name: str, descriptor: int) -> str:
-    """Return why a file that no part declares is a secret all the same, or an empty string."""
+    """Return why a file that no feature declares is nevertheless a secret, or an empty string."""
     if has_private_key(descriptor, PRIVATE_KEY_LOOK_BYTES):
         return "holds a private key"
     if _SWAP_NAME.fullmatch(name):
@@ -26,9 +27,10 @@ def undeclared_secret(name: str, descriptor: int) -> str:
 
 
 def copies_of(path: Path) -> list[Path]:
-    """Return the copies that editors and people have left beside a file."""
+    """Return the backup copies that editors or users have left next to a file."""
     names = [*(path.name + suffix for suffix in _COPY_SUFFIXES), f"#{path.name}#"]
-    return [copy for copy in map(path.with_name, names) if os.path.isfile(copy)]  # noqa: PTH113 - never raises
+    # never raises
+    return [copy for copy in map(path.with_name, names) if os.path.isfile(copy)]  # noqa: PTH113
 
 
 def has_private_key(descriptor: int, size: int) -> bool:

@@ -1,4 +1,4 @@
-"""`gateway demo`: a simulated plant with a broker, and a check of what arrives.
+"""`gateway demo`: a simulated plant and an MQTT broker, with a check of the messages that reach the broker.
 
 Start with `feature`, then `run`.
 """

@@ -1,7 +1,8 @@
-"""The demo's broker: mosquitto where it is installed, an embedded one where it is not.
+"""The demo's MQTT broker: mosquitto if it is installed, otherwise an embedded broker.
 
-Either is a process of its own with a configuration of its own, on loopback, and is ready when a CONNECT was
-answered, not when a port is open. docs/development/mqtt.md has the measurements behind the choice.
+Either runs as a separate process on loopback with a generated configuration. It counts as ready when it
+responds to a CONNECT, not when its port is open. docs/development/mqtt.md has the measurements behind the
+choice.
 """
 
 from __future__ import annotations
@@ -24,18 +25,18 @@ _SYSTEM_PLACES: Final = ("/usr/sbin", "/usr/local/sbin", "/usr/local/bin")  # no
 
 
 class BrokerKind(enum.Enum):
-    """Which broker."""
+    """The supported broker implementations."""
 
     MOSQUITTO = "mosquitto"
     EMBEDDED = "iotcore"
 
 
 class NoBroker(GatewayError):
-    """There is none on this machine."""
+    """No MQTT broker is installed on this machine."""
 
 
 class Broker:
-    """A broker at mqtt://127.0.0.1:`port` that speaks MQTT 5."""
+    """An MQTT 5 broker running at mqtt://127.0.0.1:`port`."""
 
     def __init__(self, kind: BrokerKind, child: Child, *, port: int) -> None:
         self.kind: Final = kind
@@ -44,11 +45,14 @@ class Broker:
 
     @property
     def description(self) -> str:
-        """For people."""
+        """The broker's kind and URL, for display."""
         return f"{self.kind.value} at mqtt://127.0.0.1:{self.port}"
 
     def wait_ready(self) -> None:
-        """Wait until it answers a CONNECT; raises `ChildFailed` with its last words when it does not."""
+        """Wait until the broker accepts a CONNECT.
+
+        Raises `ChildFailed` with the end of its log if it does not.
+        """
         deadline = time.monotonic() + START_TIMEOUT_S
         while True:
             self.child.require_running()
@@ -58,15 +62,18 @@ class Broker:
                 return
             except (LinkError, RemoteProtocolError) as error:
                 if time.monotonic() >= deadline:
-                    words = self.child.last_words()
-                    raise ChildFailed(f"{self.description} is not ready: {error}\n{words}") from error
+                    log_tail = self.child.last_words()
+                    raise ChildFailed(f"{self.description} is not ready: {error}\n{log_tail}") from error
             finally:
                 client.close()
             time.sleep(_LOOK_S)
 
 
 def choose() -> BrokerKind:
-    """The better of what is there; raises `NoBroker`, which says what to install."""
+    """Return the preferred installed broker.
+
+    Raises `NoBroker`, with installation advice, if there is none.
+    """
     if _mosquitto() is not None:
         return BrokerKind.MOSQUITTO
     if importlib.util.find_spec("iotcore") is not None:
@@ -78,7 +85,7 @@ def choose() -> BrokerKind:
 
 
 def start(kind: BrokerKind, *, directory: Path, port: int) -> Broker:
-    """Start one, with its configuration and log in `directory`; see `Broker.wait_ready`."""
+    """Start a broker with its configuration and log in `directory`. See `Broker.wait_ready`."""
     if kind is BrokerKind.MOSQUITTO:
         path = directory / "mosquitto.conf"
         path.write_text(_mosquitto_conf(port))
@@ -108,7 +115,9 @@ max_queued_messages 100000
 
 
 def _rumqttd_toml(port: int) -> str:
-    """One MQTT 5 listener: rumqttd gives each protocol version a port of its own."""
+    """Return a configuration with a single MQTT 5 listener: rumqttd needs a separate port per protocol
+    version.
+    """
     return f"""\
 id = 0
 [router]

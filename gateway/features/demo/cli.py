@@ -1,4 +1,4 @@
-"""`gateway demo` on the command line."""
+"""The `gateway demo` and `gateway cluster demo` commands."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from gateway.terminal.parameters import parse_duration_ns
 
 @click.command(short_help="Run a simulated plant, a broker and the gateway between them.")
 @click.argument("which", metavar="[plant]", type=click.Choice(["plant"]), required=False)
-@click.option("--for", "duration", metavar="DURATION", help="End after this time, such as 20s.")
+@click.option("--for", "duration", metavar="DURATION", help="Stop after this time, such as 20s.")
 @click.option(
     "--broker",
     type=click.Choice(["mosquitto", "iotcore"]),
-    help="Which broker. Default: mosquitto if it is installed, otherwise the embedded one.",
+    help="MQTT broker to use. Default: mosquitto if it is installed, otherwise the embedded broker.",
 )
 def demo(which: str | None, duration: str | None, broker: str | None) -> None:
     """Run a simulated plant, a broker and the gateway between them, and show a live table.
@@ -26,17 +26,23 @@ def demo(which: str | None, duration: str | None, broker: str | None) -> None:
     if which is None:
         from gateway.features.demo.run import demo as run_demo
     else:
-        from gateway.features.demo.whole_plant.run import whole_plant as run_demo  # type: ignore[assignment]  # called alike
+        # called alike
+        from gateway.features.demo.whole_plant.run import whole_plant as run_demo  # type: ignore[assignment]
 
     kind = None if broker is None else BrokerKind(broker)
     raise SystemExit(run_demo(None if duration is None else parse_duration_ns(duration) / 1e9, broker=kind))
 
 
-@click.command("demo", short_help="Run three gateways on this machine, and kill their leader.")
-@click.option("--for", "seconds", metavar="DURATION", help="End so long after the first write, such as 30s.")
+@click.command("demo", short_help="Run a local cluster and kill its leader.")
+@click.option(
+    "--for", "seconds", metavar="DURATION", help="Stop this long after the first write, such as 30s."
+)
 @click.option("--doubting", is_flag=True, help="Four gateways that do not trust each other (pbft).")
 def demo_of_cluster(seconds: str | None, *, doubting: bool) -> None:
-    """Run three gateways with a shared store on this machine, and kill their leader while you watch."""
+    """Run a local cluster and kill its leader.
+
+    Three gateways share a store on this machine, and a live view shows how they recover.
+    """
     from gateway.config.values import duration_ns
     from gateway.features.demo.cluster import DOUBTING, TRUSTING, cluster_demo
 

@@ -1,4 +1,4 @@
-"""`gateway cluster demo`: three gateways keep a store together; whoever leads is killed while you look."""
+"""`gateway cluster demo`: three gateways replicate a store while their leader is killed repeatedly."""
 
 from __future__ import annotations
 
@@ -39,10 +39,10 @@ from gateway.terminal.control_client import call
 from gateway.terminal.table import glyphs_for
 from gateway.terminal.watch import interrupted_by_sigterm
 
-KEYS: Final = 500  # written in turn
+KEYS: Final = 500  # written round-robin
 WRITE_EVERY_S: Final = 0.02
 LOOK_S: Final = 0.25
-KILL_AFTER_S: Final = 8.0  # of writes that are answered
+KILL_AFTER_S: Final = 8.0  # duration of acknowledged writes before each kill
 DOWN_S: Final = 4.0
 START_S: Final = 30.0
 BARS: Final = " ▁▂▃▄▅▆▇█"
@@ -50,7 +50,7 @@ EVENTS_MAX: Final = 9
 
 
 class Member(msgspec.Struct):
-    """One gateway."""
+    """One gateway of the demo cluster."""
 
     name: str
     config: Path
@@ -61,46 +61,49 @@ class Member(msgspec.Struct):
 
 
 class Cast(msgspec.Struct, frozen=True):
-    """Who takes part."""
+    """A variant of the demo: its configuration and the texts that it displays."""
 
-    config: str  # below `configs`
+    config: str  # directory name under `configs`
     title: str
     promise: str
 
 
 TRUSTING: Final = Cast(
     "cluster-demo",
-    "Three gateways keep a store together",
-    "What was written is on the disks of two of them at least, before it counts.",
+    "Three gateways share a replicated store",
+    "A write is acknowledged only when at least two of them have it on disk.",
 )
 DOUBTING: Final = Cast(
     "cluster-doubting",
-    "Four gateways keep a store together, and do not trust each other",
-    "Three of them must agree on what was written and have it on disk, before it counts: one may lie.",
+    "Four gateways share a replicated store and do not trust each other",
+    "A write is acknowledged only when three of them agree and have it on disk: one may lie.",
 )
 
 
 def cluster_demo(for_s: float | None = None, *, cast: Cast = TRUSTING, console: Console | None = None) -> int:
-    """Run until Ctrl-C, or `for_s` seconds from the first write. 1 where an acknowledged write is missing."""
+    """Run until Ctrl-C, or for `for_s` seconds after the first write.
+
+    Return the exit code: 1 if an acknowledged write is missing or the demo fails, otherwise 0.
+    """
     console = console or Console()
     folder = Path(tempfile.mkdtemp(prefix="gateway-cluster-demo-"))
-    shown = _Demo(folder, console, cast)
+    demo = _Demo(folder, console, cast)
     failure = ""
     try:
         with interrupted_by_sigterm():
             try:
-                shown.start()
-                run(shown.go_on(for_s))
+                demo.start()
+                run(demo.go_on(for_s))
             except KeyboardInterrupt:
                 pass
             except (GatewayError, OSError) as error:
                 failure = str(error)
             finally:
-                shown.stop()
+                demo.stop()
     except KeyboardInterrupt:
-        pass  # a second one, while stopping: the guards end what is left
-    console.print(shown.summary(), markup=False, highlight=False)
-    failure = failure or shown.failure
+        pass  # a second Ctrl-C while stopping: the guard processes stop the remaining children
+    console.print(demo.summary(), markup=False, highlight=False)
+    failure = failure or demo.failure
     if failure:
         console.print(f"  failed     {failure}; logs are kept in {folder}", markup=False, style="red")
         return 1
@@ -109,7 +112,7 @@ def cluster_demo(for_s: float | None = None, *, cast: Cast = TRUSTING, console: 
 
 
 class _Demo:
-    """The gateways, who writes, and the picture of both."""
+    """The demo's gateways, the writing client and the live view."""
 
     def __init__(self, folder: Path, console: Console, cast: Cast) -> None:
         self.failure = ""
@@ -126,43 +129,44 @@ class _Demo:
         self._count = 0
         self._answered_s = 0.0
         self._longest_s = 0.0
-        self._pause_s = 0.0  # the longest since the last kill
+        self._pause_s = 0.0  # longest pause between writes since the last kill
         self._is_over = False
-        self._pace: deque[int] = deque([0] * 60, maxlen=60)  # answers in each look
+        self._pace: deque[int] = deque([0] * 60, maxlen=60)  # acknowledged writes per poll interval
         self._kills = 0
         self._checks = 0
 
-    # The gateways
+    # Starting and stopping the gateways
 
     def start(self) -> None:
-        """Begin the cluster, and run its gateways."""
+        """Initialise the cluster and start its gateways."""
         config = self._folder / "config"
         settle_any(demo_config(self._cast.config), copy_to=config)
         folders = sorted(path for path in config.iterdir() if path.is_dir())
         if self._cast is DOUBTING:
             lines = [
-                make_key(f"member-{number}", own / "own.secret") for number, own in enumerate(folders, 1)
+                make_key(f"member-{number}", member_dir / "own.secret")
+                for number, member_dir in enumerate(folders, 1)
             ]
             (config / "members.public").write_text("\n".join(lines))
-        for own in folders:
-            section = load(own, kinds()).section(ClusterSection)
-            assert section is not None  # it is a demonstration of that
-            member = Member(own.name, own, self._folder / own.name)
+        for member_dir in folders:
+            section = load(member_dir, kinds()).section(ClusterSection)
+            assert section is not None  # the demo's configuration always has this section
+            member = Member(member_dir.name, member_dir, self._folder / member_dir.name)
             member.state.mkdir()
             self._members[section.member] = member
             self._places = {number: MemberAddress(at.host, at.port) for number, at in section.members.items()}
             self._name = section.name
-            begin(own, member.state, is_joining=False)
+            begin(member_dir, member.state, is_joining=False)
         for member in self._members.values():
             self._launch(member)
 
     def _launch(self, member: Member) -> None:
         command = python_command("-m", "gateway.cli.main", "run", str(member.config))
-        os.environ["STATE_DIRECTORY"] = str(member.state)  # as systemd would give it
+        os.environ["STATE_DIRECTORY"] = str(member.state)  # as systemd would set it
         member.child = Child(member.name, command, log=self._folder / f"{member.name}.log")
 
     def stop(self) -> None:
-        """End them."""
+        """Stop all gateways."""
         for child in self._ask_to_stop():
             child.stop()
 
@@ -172,21 +176,21 @@ class _Demo:
             child.ask_to_stop()
         return children
 
-    # What happens
+    # The scenario
 
     async def go_on(self, for_s: float | None) -> None:
-        """Write, kill, look, until the time is over."""
+        """Write keys, kill leaders and update the display until the time is up."""
         client = ClusterClient(self._name, self._places, clock=SystemClock())
         with self._screen() as show:
             try:
                 await asyncio.gather(self._write(client), self._kill_leaders(client, for_s), self._look(show))
-                show(self.picture(), list(self._events))  # what happened since the last look
+                show(self.picture(), list(self._events))  # show the events since the last poll
             finally:
-                self._ask_to_stop()  # whoever still waits for an answer of theirs has an end
+                self._ask_to_stop()  # ends any requests that are still waiting for a response
 
     async def _write(self, client: ClusterClient) -> None:
         async with client:
-            self._note("they agree on who leads; writing begins", "green")
+            self._note("leader elected; starting to write", "green")
             self._answered_s = time.monotonic()
             while not self._is_over:
                 number = self._count + 1
@@ -202,7 +206,10 @@ class _Demo:
             await self._check(client)
 
     async def _kill_leaders(self, client: ClusterClient, for_s: float | None) -> None:
-        """Only this says when it is over: a kill that comes late still needs who writes and who looks."""
+        """Kill the leader periodically, then end the run.
+
+        Only this task ends the run, because a late kill still needs the writing and polling tasks.
+        """
         await self._until(lambda: self._count > 0, START_S)
         ends_s = time.monotonic() + (float("inf") if for_s is None else for_s)
         while time.monotonic() + KILL_AFTER_S + DOWN_S < ends_s:
@@ -222,47 +229,48 @@ class _Demo:
         member.killed_s = time.monotonic()
         member.child = member.view = None
         self._kills += 1
-        self._note(f"{member.name}, which leads, is killed: kill -9", "bold red")
+        self._note(f"leader {member.name} killed with kill -9", "bold red")
         await self._until(lambda: self._count > before + 1, START_S)
         await self._until(lambda: self._leader() not in {None, leader}, START_S)
         new = self._members[self._leader() or leader]
-        self._note(f"{new.name} leads, and writes go on: the pause was {self._pause_s:.1f} s", "green")
+        self._note(f"{new.name} is the new leader; writes resumed after {self._pause_s:.1f} s", "green")
         await self._check(client)
         await asyncio.sleep(max(0.0, member.killed_s + DOWN_S - time.monotonic()))
         self._launch(member)
-        self._note(f"{member.name} starts again, and gets what it missed", "")
+        self._note(f"{member.name} restarts and catches up", "")
 
     async def _check(self, client: ClusterClient) -> None:
-        """Everything that was acknowledged is there."""
-        known = dict(self._written)
-        found = {held.key: int(held.value) for held in await client.range(b"demo/", b"demo0", limit=KEYS)}
-        missing = [key for key, number in known.items() if found.get(key, 0) < number]
+        """Verify that every acknowledged write is in the store."""
+        acknowledged = dict(self._written)
+        stored = {entry.key: int(entry.value) for entry in await client.range(b"demo/", b"demo0", limit=KEYS)}
+        missing = [key for key, number in acknowledged.items() if stored.get(key, 0) < number]
         self._checks += 1
         if missing:
-            self.failure = f"{len(missing)} writes that were acknowledged are missing"
+            self.failure = f"{len(missing)} acknowledged writes are missing"
             self._note(self.failure, "bold red")
         else:
             self._note(
-                f"read back: all of {max(known.values(), default=0):,} acknowledged writes count", "green"
+                f"read back: all {max(acknowledged.values(), default=0):,} acknowledged writes verified",
+                "green",
             )
 
     def _leader(self) -> int | None:
-        told = [member.view.leader for member in self._members.values() if member.view is not None]
-        return next((one for one in told if one and told.count(one) > 1), None)
+        leaders = [member.view.leader for member in self._members.values() if member.view is not None]
+        return next((leader for leader in leaders if leader and leaders.count(leader) > 1), None)
 
-    async def _until(self, true: Callable[[], bool], within_s: float) -> None:
-        give_up_s = time.monotonic() + within_s
-        while not true():
-            if time.monotonic() > give_up_s:
-                words = "\n".join(
+    async def _until(self, condition: Callable[[], bool], within_s: float) -> None:
+        deadline_s = time.monotonic() + within_s
+        while not condition():
+            if time.monotonic() > deadline_s:
+                log_tails = "\n".join(
                     member.child.last_words(4)
                     for member in self._members.values()
                     if member.child is not None
                 )
-                raise GatewayError(f"nothing goes on after {within_s:g} s:\n{words}")
+                raise GatewayError(f"no progress after {within_s:g} s:\n{log_tails}")
             await asyncio.sleep(0.02)
 
-    # The picture
+    # The display
 
     def _screen(self) -> _Screen:
         return _Screen(self._console)
@@ -272,7 +280,7 @@ class _Demo:
             for member in self._members.values():
                 if member.child is not None:
                     member.child.require_running()
-                # One that starts answers late: writing must not pause for that
+                # A starting member responds slowly, which must not block the writes
                 view = await asyncio.to_thread(_view_of, member)
                 member.view = None if member.child is None else view
             show(self.picture(), list(self._events))
@@ -284,12 +292,12 @@ class _Demo:
         self._events.append(Text.assemble((f" {at // 60:02d}:{at % 60:02d}  ", "dim"), (text, style)))
 
     def picture(self) -> Group:
-        """Who is there, how writing goes, what happened."""
+        """Render the members, the write rate and the recent events."""
         leader = self._leader()
         table = Table(box=None, pad_edge=False, show_header=False, padding=(0, 2, 0, 0))
         for width in (6, 18, 24):
             table.add_column(min_width=width)
-        asked = next((one for one in self._members.values() if one.view is not None), None)
+        responding = next((member for member in self._members.values() if member.view is not None), None)
         for number, member in self._members.items():
             table.add_row(*self._row(number, member, leader))
         return Group(
@@ -303,7 +311,8 @@ class _Demo:
             *self._events,
             Text(),
             Text(
-                "" if asked is None else f" ask it: gateway cluster status --state {asked.state}", style="dim"
+                "" if responding is None else f" try: gateway cluster status --state {responding.state}",
+                style="dim",
             ),
         )
 
@@ -312,22 +321,22 @@ class _Demo:
         if view is None:
             is_killed = member.child is None
             ago = duration(time.monotonic() - member.killed_s)
-            words = f"killed {ago} ago" if is_killed else "starts"
+            status = f"killed {ago} ago" if is_killed else "starts"
             style = "bold red" if is_killed else "yellow"
-            return Text.assemble(" ", (f"{dot} {member.name}", style)), Text(words, style=style), Text()
+            return Text.assemble(" ", (f"{dot} {member.name}", style)), Text(status, style=style), Text()
         if number == leader:
             state = Text("leads", style="bold green")
         elif view.leader:
             state = Text("follows", style="green")
         else:
-            state = Text("looks for a leader", style="yellow")
+            state = Text("waiting for a leader", style="yellow")
         entries = Text(f"{view.applied:,} entries, {view.keys:,} keys", style="dim")
         return Text.assemble(" ", (f"{dot} {member.name}", "green")), state, entries
 
     def _writes(self) -> Text:
         most = max(*self._pace, 1)
         steps = BARS if self._glyphs.is_unicode else " .:-=+*#@"
-        bars = "".join(steps[-(-one * (len(steps) - 1) // most)] for one in self._pace)
+        bars = "".join(steps[-(-count * (len(steps) - 1) // most)] for count in self._pace)
         rate = sum(list(self._pace)[-9:-1]) / (8 * LOOK_S)
         return Text.assemble(
             (" writes  ", "dim"), (bars, "cyan"), f" {rate:3.0f}/s\n",
@@ -335,7 +344,7 @@ class _Demo:
         )  # fmt: skip
 
     def summary(self) -> str:
-        """What stays to be read."""
+        """Return the summary that is printed at the end."""
         return (
             f"demo ended after {duration(time.monotonic() - self._began_s)}\n"
             f"  writes     {self._count:,} acknowledged, read back {self._checks} times\n"
@@ -348,11 +357,11 @@ def _view_of(member: Member) -> ClusterView | None:
     try:
         return msgspec.json.decode(call("GET", PATH, member.state, {}), type=ClusterView)
     except GatewayError:
-        return None  # it starts, or it is killed
+        return None  # the member is starting or has been killed
 
 
 class _Screen:
-    """The whole terminal, or the events as lines where there is none."""
+    """A full-screen live view, or one line per event if the output is not a terminal."""
 
     def __init__(self, console: Console) -> None:
         self._console: Final = console
@@ -364,14 +373,15 @@ class _Screen:
         if self._live is None:
             return self._tell
         self._live.start()
-        return lambda picture, _events: self._live.update(picture, refresh=True)  # type: ignore[union-attr]  # see above
+        # see above
+        return lambda picture, _events: self._live.update(picture, refresh=True)  # type: ignore[union-attr]
 
     def __exit__(self, *_: object) -> None:
         if self._live is not None:
             self._live.stop()
 
     def _tell(self, _picture: Group, events: list[Text]) -> None:
-        known = next((place for place, event in enumerate(events) if event is self._last), -1)
-        for event in events[known + 1 :]:
+        last_index = next((index for index, event in enumerate(events) if event is self._last), -1)
+        for event in events[last_index + 1 :]:
             self._console.print(event)
             self._last = event

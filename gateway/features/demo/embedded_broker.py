@@ -12,9 +12,10 @@ def main(config_path: str) -> None:
     from iotcore import IotCoreBroker
 
     logging.basicConfig(level="WARNING", format="%(levelname)s %(name)s: %(message)s")
-    # Its spans around every packet come out as records of level ERROR.
+    # rumqttd's tracing spans for every packet would be logged at level ERROR.
     logging.getLogger("rumqttd").setLevel(logging.CRITICAL)
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)  # the native loop never returns to Python to handle one
+    # the native loop never returns to Python to run a signal handler
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     IotCoreBroker(config_path=config_path).run_forever()
 

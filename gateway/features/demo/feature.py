@@ -1,4 +1,4 @@
-"""The parts of the demo feature. See `gateway.core.feature`."""
+"""Declaration of the demo feature. See `gateway.core.feature`."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Runs one command and ends it when the parent is gone: `python -m gateway.features.demo.guard COMMAND…`.
+"""Runs a command and stops it when the parent exits: `python -m gateway.features.demo.guard COMMAND…`.
 
-The parent holds our standard input open. Closed, by a tidy parent or by the kernel after a kill -9, it means:
-end the command, politely first. So no orphan stays behind, whatever the command thinks of its own input.
-Exits as the command does, 128 + n when signal n ended it.
+The parent holds this process's standard input open. When it is closed, by the parent or by the kernel after a
+kill -9, the command is sent SIGTERM and then SIGKILL. This leaves no orphan, however the command handles its
+own input. The exit code is the command's, or 128 + n if signal n ended it.
 """
 
 from __future__ import annotations
@@ -15,14 +15,15 @@ import sys
 import time
 from typing import Final
 
-GRACE_S: Final = 6.0  # between SIGTERM and SIGKILL; a gateway may take 5 to drain
+GRACE_S: Final = 6.0  # between SIGTERM and SIGKILL; a gateway may take 5 s to drain
 _LOOK_S: Final = 0.1
 
 
 def main(command: list[str]) -> int:
-    """Run `command` until it ends or our standard input does."""
+    """Run `command` until it exits or standard input is closed."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        # The parent decides, by closing our input. A handler, not SIG_IGN, which the command would inherit.
+        # Only the parent stops this process, by closing stdin. Use a handler because the command would
+        # inherit SIG_IGN.
         signal.signal(number, lambda *_: None)
     try:
         child = subprocess.Popen(command, stdin=subprocess.DEVNULL)  # noqa: S603 - the demo's own command

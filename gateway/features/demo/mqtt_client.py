@@ -1,7 +1,7 @@
-"""The demo's own witness at the broker: a small blocking MQTT client, independent of the gateway's uplink.
+"""A small blocking MQTT client with which the demo observes the broker.
 
-It shares no code with the uplink on purpose: what it counts was decoded by somebody else. It speaks MQTT
-3.1.1 (level 4) and 5.0 (level 5), QoS 0 and 1, and nothing more.
+It deliberately shares no code with the gateway's uplink, so that the messages are decoded independently. It
+supports only MQTT 3.1.1 (level 4) and 5.0 (level 5), with QoS 0 and 1.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import msgspec
 
 from gateway.core.errors import LinkError, LocalProtocolError, RemoteProtocolError
 
-PACKET_BYTES_MAX = 1 << 20  # a demo payload is a few kilobytes; more is not ours
+PACKET_BYTES_MAX = 1 << 20  # a demo payload is a few kilobytes, so a larger packet is not from the demo
 KEEP_ALIVE_S = 30
 _CONNACK, _PUBLISH, _PUBACK, _SUBACK, _PINGRESP, _DISCONNECT = 2, 3, 4, 9, 13, 14
 
@@ -29,7 +29,7 @@ class Level(enum.IntEnum):
 
 
 class Message(msgspec.Struct, frozen=True):
-    """One PUBLISH that arrived."""
+    """A received PUBLISH packet."""
 
     topic: str
     payload: bytes
@@ -39,10 +39,10 @@ class Message(msgspec.Struct, frozen=True):
 
 
 class MqttClient:
-    """One connection to a broker at `host:port`, opened by `connect`.
+    """A connection to a broker at `host:port`, opened by `connect`.
 
-    Every call raises `LinkError` when the connection is gone or the broker is silent for too long, and
-    `RemoteProtocolError` when it answers something that cannot stand there.
+    Methods raise `LinkError` if the connection is lost or times out, and `RemoteProtocolError` if the broker
+    sends an invalid or unexpected packet.
     """
 
     def __init__(self, *, host: str, port: int, client_id: str, level: Level = Level.V5) -> None:
@@ -67,19 +67,21 @@ class MqttClient:
         body = _text("MQTT") + bytes((self._level, 0x02)) + KEEP_ALIVE_S.to_bytes(2, "big")
         body += self._properties() + _text(self._client_id)
         self._send(0x10, body)
-        kind, _, answer = self._wait(_CONNACK, timeout_s=timeout_s)
-        if kind != _CONNACK or len(answer) < 2:
+        kind, _, response = self._wait(_CONNACK, timeout_s=timeout_s)
+        if kind != _CONNACK or len(response) < 2:
             raise RemoteProtocolError(f"{self._where}: expected CONNACK, found packet type {kind}")
-        if answer[1] != 0:
-            raise LinkError(f"{self._where}: the broker refused the connection, reason 0x{answer[1]:02x}")
+        if response[1] != 0:
+            raise LinkError(f"{self._where}: the broker refused the connection, reason 0x{response[1]:02x}")
 
     def subscribe(self, topic_filter: str, *, timeout_s: float = 2.0) -> None:
         """Subscribe at QoS 1 and wait for SUBACK."""
         body = self._next_packet_id() + self._properties() + _text(topic_filter) + b"\x01"
         self._send(0x82, body)
-        _, _, answer = self._wait(_SUBACK, timeout_s=timeout_s)
-        if not answer or answer[-1] > 2:
-            raise LinkError(f"{self._where}: subscription to {topic_filter} refused, SUBACK {answer.hex()}")
+        _, _, response = self._wait(_SUBACK, timeout_s=timeout_s)
+        if not response or response[-1] > 2:
+            raise LinkError(
+                f"{self._where}: subscription to {topic_filter} rejected, SUBACK {response.hex()}"
+            )
 
     def publish(
         self, topic: str, payload: bytes, *, expiry_s: int | None = None, timeout_s: float = 2.0
@@ -95,31 +97,34 @@ class MqttClient:
             properties = b"\x05\x02" + expiry_s.to_bytes(4, "big")
         packet_id = self._next_packet_id()
         self._send(0x32, _text(topic) + packet_id + properties + payload)
-        wanted = int.from_bytes(packet_id, "big")
+        pending_id = int.from_bytes(packet_id, "big")
         deadline = time.monotonic() + timeout_s
-        while wanted not in self._acknowledged:
+        while pending_id not in self._acknowledged:
             if time.monotonic() >= deadline:
                 raise LinkError(f"{self._where}: no PUBACK for {topic} within {timeout_s:g} s")
             self._pump(max(0.0, deadline - time.monotonic()))
-        self._acknowledged.discard(wanted)
+        self._acknowledged.discard(pending_id)
 
     def messages(self, *, wait_s: float) -> list[Message]:
-        """What arrived, waiting at most `wait_s` for the first of it; QoS 1 is acknowledged."""
+        """Return the received messages, waiting at most `wait_s` for the first.
+
+        QoS 1 messages are acknowledged.
+        """
         self._keep_alive()
         if not self._messages:
             self._pump(wait_s)
-        found = list(self._messages)
+        received = list(self._messages)
         self._messages.clear()
-        return found
+        return received
 
     def close(self) -> None:
-        """Say DISCONNECT and close. Never raises."""
+        """Send DISCONNECT and close the connection. Never raises."""
         if self._socket is None:
             return
         try:
             self._socket.sendall(b"\xe0\x00")
         except OSError:
-            pass  # it is being closed either way
+            pass  # the socket is closed anyway
         self._socket.close()
         self._socket = None
 
@@ -143,17 +148,20 @@ class MqttClient:
         if time.monotonic_ns() - self._last_sent_ns > KEEP_ALIVE_S * 500_000_000:
             self._send(0xC0, b"")
 
-    def _wait(self, wanted: int, *, timeout_s: float) -> tuple[int, int, bytes]:
-        """The next packet of type `wanted`; PUBLISH before it is kept, anything else is returned as found."""
+    def _wait(self, packet_type: int, *, timeout_s: float) -> tuple[int, int, bytes]:
+        """Wait for a packet of type `packet_type` and return it.
+
+        PUBLISH packets that arrive first are queued. An unexpected packet is returned as it is.
+        """
         deadline = time.monotonic() + timeout_s
         while True:
             packet = self._next_packet()
             if packet is None:
                 left_s = deadline - time.monotonic()
                 if left_s <= 0:
-                    raise LinkError(f"{self._where}: no answer within {timeout_s:g} s")
+                    raise LinkError(f"{self._where}: no response within {timeout_s:g} s")
                 self._read(left_s)
-            elif packet[0] == wanted or not self._handle(*packet):
+            elif packet[0] == packet_type or not self._handle(*packet):
                 return packet
 
     def _pump(self, wait_s: float) -> None:
@@ -175,7 +183,7 @@ class MqttClient:
         self._buffer += data
 
     def _next_packet(self) -> tuple[int, int, bytes] | None:
-        """(type, flags, body) of the first complete packet in the buffer."""
+        """Remove the first complete packet from the buffer and return (type, flags, body), or None."""
         buffer = self._buffer
         length, shift, at = 0, 0, 1
         while True:
@@ -199,16 +207,19 @@ class MqttClient:
         return packet
 
     def _handle(self, kind: int, flags: int, body: bytes) -> bool:
-        """Take what may come at any time; False for a packet that somebody must be waiting for."""
+        """Handle a packet that may arrive at any time.
+
+        Return False for a response that a caller must be waiting for.
+        """
         if kind == _PUBLISH:
             self._messages.append(self._message(flags, body))
         elif kind == _PUBACK and len(body) >= 2:
             if len(body) > 2 and body[2] >= 0x80:
-                raise LinkError(f"{self._where}: publish refused, reason 0x{body[2]:02x}")
+                raise LinkError(f"{self._where}: publish rejected, reason 0x{body[2]:02x}")
             self._acknowledged.add(int.from_bytes(body[:2], "big"))
         elif kind == _DISCONNECT:
             reason = body[0] if body else 0
-            raise LinkError(f"{self._where}: the broker disconnected us, reason 0x{reason:02x}")
+            raise LinkError(f"{self._where}: disconnected by the broker, reason 0x{reason:02x}")
         elif kind != _PINGRESP:
             return False
         return True
@@ -233,8 +244,8 @@ class MqttClient:
         return Message(topic, body[end:], qos, bool(flags & 1), bool(flags & 8))
 
 
-def _require(is_whole: bool) -> None:  # noqa: FBT001 - reads as one word
-    if not is_whole:
+def _require(condition: bool) -> None:  # noqa: FBT001 - reads like an assertion
+    if not condition:
         raise IndexError
 
 
@@ -244,7 +255,7 @@ def _text(text: str) -> bytes:
 
 
 def _variable_length(value: int) -> bytes:
-    """Variable byte integer, MQTT 5.0 §1.5.5."""
+    """Encode a variable byte integer (MQTT 5.0 §1.5.5)."""
     out = bytearray()
     while True:
         value, byte = value >> 7, value & 0x7F

@@ -1,4 +1,4 @@
-"""Where the demo listens: the addresses of `configs/demo`, or free ones in a copy of it."""
+"""Chooses the demo's ports: those in `configs/demo`, or free ones in a copy of that configuration."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ from gateway.core.errors import GatewayError
 
 HOST: Final = "127.0.0.1"
 _ADDRESS: Final = re.compile(rf"{re.escape(HOST)}:(\d+)")
-_OURS: Final = range(10_000, 32_768)  # below ip_local_port_range, ip(7): those that whoever connects gets
+# below ip_local_port_range (see ip(7)), from which outgoing connections get their ports
+_OURS: Final = range(10_000, 32_768)
 
 
 class DemoPorts(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,7 +33,9 @@ class DemoPorts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Place(msgspec.Struct, frozen=True):
-    """The configuration the gateway runs from, the ports in it, and what to tell about that."""
+    """The configuration directory that the gateway runs from, its ports, and an optional notice
+    for the user.
+    """
 
     config: Path
     ports: DemoPorts
@@ -40,36 +43,36 @@ class Place(msgspec.Struct, frozen=True):
 
 
 def demo_config(name: str = "demo") -> Path:
-    """`configs/NAME` beside the sources, or where the package carries it."""
+    """Return the directory `configs/NAME`, either next to the sources or inside the installed package."""
     package = Path(gateway.__file__).parent
-    places = (package.parent / "configs" / name, package / "share" / "configs" / name)
-    for place in places:
-        if place.is_dir():
-            return place
-    raise GatewayError(f"the demo's configuration is missing, expected at {places[0]} or {places[1]}")
+    candidates = (package.parent / "configs" / name, package / "share" / "configs" / name)
+    for candidate in candidates:
+        if candidate.is_dir():
+            return candidate
+    raise GatewayError(f"the demo's configuration is missing, expected at {candidates[0]} or {candidates[1]}")
 
 
 def settle(config: Path, *, copy_to: Path) -> Place:
-    """`config` itself where its ports are free; else a copy in `copy_to` with free ones, and a remark."""
-    wanted = DemoPorts()
-    busy = [port for port in msgspec.structs.astuple(wanted) if not _is_free(port)]
+    """Use `config` if its ports are free, otherwise a copy in `copy_to` with free ports and a notice."""
+    defaults = DemoPorts()
+    busy = [port for port in msgspec.structs.astuple(defaults) if not _is_free(port)]
     if not busy:
-        return Place(config, wanted)
-    chosen = DemoPorts(**{name: free_port() for name in wanted.__struct_fields__})
+        return Place(config, defaults)
+    chosen = DemoPorts(**{name: free_port() for name in defaults.__struct_fields__})
     shutil.copytree(config, copy_to)
-    _rewrite(copy_to, wanted, chosen)
+    _rewrite(copy_to, defaults, chosen)
     numbers = ", ".join(map(str, busy))
-    remark = f"port {numbers} is taken here: running from a copy with other ports, in {copy_to}"
+    remark = f"port {numbers} is in use: running from a copy with other ports, in {copy_to}"
     return Place(copy_to, chosen, remark)
 
 
 def settle_any(config: Path, *, copy_to: Path) -> None:
-    """A copy of `config` whose addresses on this machine are free."""
+    """Copy `config` to `copy_to`, replacing each loopback port that is in use with a free one."""
     _copy(config, copy_to, lambda port: port if _is_free(port) else free_port())
 
 
 def copy_with_free_ports(config: Path, *, copy_to: Path) -> None:
-    """A copy of `config` in which every port of this machine is another, which this process holds."""
+    """Copy `config` to `copy_to`, replacing every loopback port with one that this process reserves."""
     _copy(config, copy_to, lambda _port: free_port())
 
 
@@ -81,11 +84,11 @@ def _copy(config: Path, copy_to: Path, choose: Callable[[int], int]) -> None:
         path.write_text(text, encoding="utf-8")
 
 
-def _rewrite(directory: Path, wanted: DemoPorts, chosen: DemoPorts) -> None:
+def _rewrite(directory: Path, defaults: DemoPorts, chosen: DemoPorts) -> None:
     pairs = [
         (f"{HOST}:{before}", f"{HOST}:{after}")
         for before, after in zip(
-            msgspec.structs.astuple(wanted), msgspec.structs.astuple(chosen), strict=True
+            msgspec.structs.astuple(defaults), msgspec.structs.astuple(chosen), strict=True
         )
     ]
     missing = {before for before, _ in pairs}
@@ -101,22 +104,27 @@ def _rewrite(directory: Path, wanted: DemoPorts, chosen: DemoPorts) -> None:
 
 
 def free_port() -> int:
-    """A TCP port on which nobody listens. Until this process ends, only who names the port can have it."""
+    """Reserve and return a free TCP port.
+
+    Until this process exits, the port is available only to a socket that binds it explicitly.
+    """
     while True:
-        port = random.choice(_OURS)  # noqa: S311 - it only has to differ
-        held = socket.socket()
+        port = random.choice(_OURS)  # noqa: S311 - not used for security
+        reservation = socket.socket()
         try:
-            held.bind((HOST, port))  # refused where any other socket has it, also one that does not listen
+            # fails if any other socket is bound to the port, even one that is not listening
+            reservation.bind((HOST, port))
         except OSError:
-            held.close()
+            reservation.close()
             continue
-        held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # socket(7): others may bind, and listen
-        atexit.register(held.close)
+        # socket(7): lets other sockets bind and listen
+        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        atexit.register(reservation.close)
         return port
 
 
 def _is_free(port: int) -> bool:
-    """Whether a port of the configuration can stay."""
+    """Return whether a configured port is free and can be kept."""
     return _can_listen(port)
 
 

@@ -1,7 +1,7 @@
-"""`gateway demo`: a simulated plant, a broker, and the gateway between them, run as a user would run it.
+"""`gateway demo`: runs a simulated plant, a broker and the gateway between them, as a user would.
 
-One thread, one loop: read what arrives at the broker, ask the gateway how it is, draw. The plant, the broker
-and the gateway are processes of their own that end with this one, whatever ends it.
+A single-threaded loop reads messages from the broker, polls the gateway's status and redraws the screen. The
+plant, the broker and the gateway are child processes that exit with this one, however it ends.
 """
 
 from __future__ import annotations
@@ -35,10 +35,10 @@ from gateway.terminal.watch import Screen, interrupted_by_sigterm, open_screen, 
 
 STOP_TIMEOUT_S: Final = 8.0
 LOOK_S: Final = 0.25
-WRITE_AFTER_S: Final = 3.0  # of values arriving
+WRITE_AFTER_S: Final = 3.0  # measured from the first received value
 WRITE_EVERY_S: Final = 60.0
 CONSOLE: Final = tuple(python_command("-m", "gateway.cli.main", "console"))
-FOLLOW_S: Final = 10.0  # left for the water to move; with less, a run's end does not judge it
+FOLLOW_S: Final = 10.0  # time for the water temperature to follow; not checked if the run ends sooner
 
 
 def demo(
@@ -49,12 +49,13 @@ def demo(
     gateway: Callable[[Path], list[str]] | None = None,
     console: Console | None = None,
 ) -> int:
-    """Run until Ctrl-C or SIGTERM, or for `for_s` seconds; show a live table, then a summary.
+    """Run until Ctrl-C or SIGTERM, or for `for_s` seconds. Show a live table, then a summary.
 
-    `config` is a directory with the demo's configuration, None for the one that comes with the gateway;
-    `broker` is None for the best there is; `gateway` gives the command that runs a directory. Returns 0, or 1
-    when no value arrived at the broker, a set-point did not come back, or a part failed: then it says which,
-    and shows that part's last words.
+    `config` is the demo's configuration directory, or None for the bundled one. `broker` is None for the best
+    installed broker. `gateway` returns the command that runs a configuration directory.
+
+    Return 0, or 1 if no value reached the broker, a set-point was not read back, or a process failed. A
+    failure is printed with the end of that process's log.
     """
     console = console or Console()
     directory = Path(tempfile.mkdtemp(prefix="gateway-demo-"))
@@ -74,7 +75,8 @@ def demo(
             finally:
                 run.stop()
     except KeyboardInterrupt:
-        run.is_interrupted = True  # a second one, while stopping: the guards end what is left
+        # a second Ctrl-C while stopping: the guard processes stop the remaining children
+        run.is_interrupted = True
     failure = failure or run.verdict()
     run.print_summary(failure)
     if failure:
@@ -85,12 +87,12 @@ def demo(
 
 
 def gateway_command(config: Path) -> list[str]:
-    """How a user starts the gateway."""
+    """Return the command with which a user would start the gateway."""
     return python_command("-m", "gateway.cli.main", "run", str(config))
 
 
 class _Demo:
-    """The parts, and what was seen of them."""
+    """The demo's processes and the results observed so far."""
 
     def __init__(self, directory: Path, console: Console, command: Callable[[Path], list[str]]) -> None:
         self.is_interrupted = False
@@ -111,11 +113,11 @@ class _Demo:
 
     # Start
 
-    def start(self, place: Place, kind: brokers.BrokerKind | None) -> None:
-        """Plant, broker and gateway, each ready before the next one is needed."""
-        ports = place.ports
-        if place.remark:
-            self._say(place.remark)
+    def start(self, setup: Place, kind: brokers.BrokerKind | None) -> None:
+        """Start the plant, the broker and the gateway, and wait for each before it is needed."""
+        ports = setup.ports
+        if setup.remark:
+            self._say(setup.remark)
         plant = self._child(
             "plant", python_command("-m", "gateway.features.demo.server", "--port", str(ports.plant))
         )
@@ -129,16 +131,16 @@ class _Demo:
         self._observer.subscribe(f"{ROOT}#")
         state = self._directory / "state"
         state.mkdir()
-        os.environ["STATE_DIRECTORY"] = str(state)  # as systemd would give it
+        os.environ["STATE_DIRECTORY"] = str(state)  # as systemd would set it
         visitor = admit_visitor(state)
-        self._gateway = self._child("gateway", self._command(place.config))
+        self._gateway = self._child("gateway", self._command(setup.config))
         self._client = GatewayClient(f"http://{HOST}:{ports.http}")
         self._gateway.wait_until(self._gateway_answers)
         self._tally = Tally(site=self._client.status().site)
-        self._say(f"gateway {place.config}, http://{HOST}:{ports.http}/v1/status, {ROOT}# at the broker")
+        self._say(f"gateway {setup.config}, http://{HOST}:{ports.http}/v1/status, {ROOT}# at the broker")
         console = self._child("console", [*CONSOLE, "--state", str(state)])
         console.wait_until(lambda: b"console listens" in console.log.read_bytes())
-        self._say(f"look at it in a browser: http://{HOST}:{ports.console}/display#{visitor}")
+        self._say(f"open in a browser: http://{HOST}:{ports.console}/display#{visitor}")
 
     def _child(self, name: str, command: list[str]) -> Child:
         child = Child(name, command, log=self._directory / f"{name}.log")
@@ -159,18 +161,18 @@ class _Demo:
     # Run
 
     def watch(self, screen: Screen, *, for_s: float | None) -> None:
-        """Count, write, draw, until the time is over."""
+        """Count messages, write set-points and redraw the screen until the time is up."""
         assert self._observer is not None
         assert self._client is not None
         self._began_ns = time.monotonic_ns()
         self._ends_ns = None if for_s is None else self._began_ns + int(for_s * 1e9)
-        next_look_ns = 0
+        next_poll_ns = 0
         while self._ends_ns is None or time.monotonic_ns() < self._ends_ns:
             self._read(wait_s=LOOK_S / 2)
             now_ns = time.monotonic_ns()
             self._keep_writing(now_ns)
-            if now_ns >= next_look_ns:
-                next_look_ns = now_ns + int(LOOK_S * 1e9)
+            if now_ns >= next_poll_ns:
+                next_poll_ns = now_ns + int(LOOK_S * 1e9)
                 for child in self._children:
                     child.require_running()
                 refresh(self._view, self._client)
@@ -226,18 +228,18 @@ class _Demo:
         self._observer.publish(write_back.topic, write_back.payload, expiry_s=TTL_S)
 
     def _note_arrivals(self) -> None:
-        tally = self._tally
+        stats = self._tally
         seconds = max((time.monotonic_ns() - self._began_ns) / 1e9, 0.1)
         text = (
-            f"at the broker: {tally.messages} messages ({tally.messages / seconds:.0f}/s), "
-            f"{len(tally.tags)} tags, {tally.gaps} gaps, {tally.duplicates} duplicates"
+            f"at the broker: {stats.messages} messages ({stats.messages / seconds:.0f}/s), "
+            f"{len(stats.tags)} tags, {stats.gaps} gaps, {stats.duplicates} duplicates"
         )
         self._view.note(text, key="arrivals")
 
     # Stop
 
     def drain(self) -> None:
-        """Let the gateway end and count what it still sends."""
+        """Stop the gateway and count the messages that it sends while shutting down."""
         assert self._gateway is not None
         self._gateway.require_running()
         self._gateway.ask_to_stop()
@@ -248,7 +250,7 @@ class _Demo:
         self._read(wait_s=0.05)
 
     def stop(self) -> None:
-        """End everything, the gateway first. Never raises."""
+        """Stop all processes in reverse order of their start. Never raises."""
         if self._observer is not None:
             self._observer.close()
         if self._client is not None:
@@ -258,21 +260,23 @@ class _Demo:
             if child is self._gateway:
                 self._gateway_exit = code
 
-    # Tell
+    # Report
 
     def verdict(self) -> str:
-        """What is wrong with this run, "" when nothing is."""
+        """Return why this run failed, or "" if it succeeded."""
         failed = [write_back for write_back in self._write_backs if write_back.failure]
         if failed:
             return f"the write-back failed: {failed[0].describe()}\n{self._words()}"
         if self._gateway_exit not in {0, None}:
-            return f"the gateway ended with exit code {self._gateway_exit}, expected 0\n{self._words()}"
+            return f"the gateway exited with code {self._gateway_exit}, expected 0\n{self._words()}"
         if self.is_interrupted:
             return ""
         if not self._tally.tags:
             return f"no value arrived at the broker\n{self._words()}"
         if not self._write_backs or not self._write_backs[0].is_verified:
-            state = self._write_backs[0].describe() if self._write_backs else f"no value of {TARGET} was seen"
+            state = (
+                self._write_backs[0].describe() if self._write_backs else f"no value of {TARGET} was received"
+            )
             return f"the set-point was not verified before the end: {state}\n{self._words()}"
         return ""
 
@@ -280,21 +284,24 @@ class _Demo:
         return self._gateway.last_words() if self._gateway is not None else ""
 
     def print_summary(self, failure: str) -> None:
-        """Counts, the set-point's way, and what is wrong."""
-        tally = self._tally
+        """Print the message counts, the results of the set-point writes and any failure."""
+        stats = self._tally
         seconds = (time.monotonic_ns() - self._began_ns) / 1e9
-        epochs = "1 epoch" if tally.epochs == 1 else f"{tally.epochs} epochs"
-        scans = f"{tally.scans} of them whole scans, {tally.messages / seconds:.0f}/s"
+        epochs = "1 epoch" if stats.epochs == 1 else f"{stats.epochs} epochs"
+        scans = f"{stats.scans} of them complete scans, {stats.messages / seconds:.0f}/s"
         rows = [
-            ("tags", f"{len(tally.tags)} arrived at the broker, {tally.good} of them good now"),
-            ("messages", f"{tally.messages}, {scans}"),
-            ("sequence", f"{epochs}, {tally.gaps} gaps, {tally.duplicates} duplicates"),
-            *(("set-point", one.describe().removeprefix("set-point ")) for one in self._write_backs),
+            ("tags", f"{len(stats.tags)} arrived at the broker, {stats.good} of them good now"),
+            ("messages", f"{stats.messages}, {scans}"),
+            ("sequence", f"{epochs}, {stats.gaps} gaps, {stats.duplicates} duplicates"),
+            *(
+                ("set-point", write_back.describe().removeprefix("set-point "))
+                for write_back in self._write_backs
+            ),
         ]
-        if tally.unreadable:
-            rows.append(("unreadable", f"{tally.unreadable} messages without a value"))
-        if self._console.is_terminal and tally.tags:
-            self._console.print(self._view)  # what was on the screen stays to be read
+        if stats.unreadable:
+            rows.append(("unreadable", f"{stats.unreadable} messages without a value"))
+        if self._console.is_terminal and stats.tags:
+            self._console.print(self._view)  # keep the last table visible
             self._console.print()
         ended = f"demo ended after {duration(seconds)}"
         self._console.print(ended, markup=False, highlight=False)
@@ -307,6 +314,9 @@ class _Demo:
 
 
 def admit_visitor(state: Path) -> str:
-    """A token with which a browser comes in without a login. Viewers may try the plant's set-points."""
+    """Create a token that opens the console without a login.
+
+    Viewers may write the demo plant's set-points.
+    """
     tokens = Tokens(SystemClock(), state)
     return tokens.add("demo", Role.VIEWER, by="gateway demo", ends_ns=None, opens_pages=True, is_guest=True)

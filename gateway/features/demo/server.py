@@ -1,6 +1,7 @@
-"""The demo plant as a process of its own: `python -m gateway.features.demo.server --port 15020`.
+"""The demo plant as a separate process: `python -m gateway.features.demo.server --port 15020`.
 
-Prints `ready 127.0.0.1:<port>` once it listens. Loopback only. Ends on SIGTERM, and when its parent is gone.
+Prints `ready 127.0.0.1:<port>` once it is listening, on loopback only. Exits on SIGTERM or when its parent
+exits.
 """
 
 from __future__ import annotations
@@ -26,17 +27,17 @@ STEP_S: Final = 0.05
 
 
 class Simulation:
-    """Lets the plant live in real time; a late timer makes a longer step, never a lost one."""
+    """Runs the plant simulation in real time. A late timer results in a longer step, so no time is lost."""
 
     def __init__(self, plant: Plant, served: ServedPlant, *, seed: int | None = None) -> None:
         self._plant = plant
         self._served = served
-        self._random = random.Random(seed)  # noqa: S311 - measurement noise, guards nothing
+        self._random = random.Random(seed)  # noqa: S311 - measurement noise, not used for security
         self._last_ns = time.monotonic_ns()
         self._served.refresh(self._noise)
 
     def tick(self) -> None:
-        """Catch up with the clock, and once more in `STEP_S`."""
+        """Advance the simulation to the current time and schedule the next tick in `STEP_S`."""
         now_ns = time.monotonic_ns()
         self._plant.step((now_ns - self._last_ns) / 1e9, self._noise)
         self._last_ns = now_ns
@@ -48,11 +49,11 @@ class Simulation:
 
 
 async def run(*, port: int, seed: int | None) -> None:
-    """Serve a living plant until SIGTERM or SIGINT. Raises `LinkError` where the port is taken."""
+    """Serve the simulated plant until SIGTERM or SIGINT. Raises `LinkError` if the port is in use."""
     plant = Plant()
     served = part_of(DEFAULT_DRIVER, lambda driver: driver.serve_plant(plant, port))
     if served is None:
-        raise GatewayError(f"driver {DEFAULT_DRIVER} serves no plant")
+        raise GatewayError(f"driver {DEFAULT_DRIVER} cannot serve the demo plant")
     simulation = Simulation(plant, served, seed=seed)
     stop = asyncio.Event()
     on_stop_signal(stop.set)
@@ -64,11 +65,15 @@ async def run(*, port: int, seed: int | None) -> None:
 
 
 @click.command()
-@click.option("--port", default=15020, show_default=True, help="TCP port on 127.0.0.1; 0 takes a free one.")
-@click.option("--seed", type=int, default=None, help="Makes the noise repeat itself.")
+@click.option("--port", default=15020, show_default=True, help="TCP port on 127.0.0.1; 0 picks a free one.")
+@click.option("--seed", type=int, default=None, help="Random seed, for reproducible noise.")
 def main(port: int, seed: int | None) -> None:
-    """A simulated boiler, tank and power meter as the default driver reads them, on loopback."""
-    logging.getLogger("gateway").addHandler(logging.NullHandler())  # what matters is said here
+    """Serve a simulated boiler, tank and power meter.
+
+    The server listens on loopback and uses the default driver's protocol.
+    """
+    # this function reports the relevant errors itself
+    logging.getLogger("gateway").addHandler(logging.NullHandler())
     failure = ""
     try:
         event_loop.run(run(port=port, seed=seed))
@@ -76,7 +81,7 @@ def main(port: int, seed: int | None) -> None:
         failure = f"{errors.exceptions[0]}; choose another --port"
     except* GatewayError as errors:
         failure = str(errors.exceptions[0])
-    if failure:  # raised in there, it would come out in a group
+    if failure:  # raising inside `except*` would wrap the exception in a group
         raise click.ClickException(failure)
 
 

@@ -1,7 +1,8 @@
-"""What arrived at the broker, counted by a reader that does not trust the gateway.
+"""Counts the messages received from the broker, independently of the gateway's code.
 
 Topics and payloads are those of `configs/demo`: `plant/<site>/<device>/<tag>` carries one value, and
-`plant/<site>/<device>` a whole scan; both with epoch `e`, number `n` and, for further parts of a batch, `p`.
+`plant/<site>/<device>` a complete scan. Both have epoch `e`, sequence number `n` and, for further parts of a
+batch, `p`.
 """
 
 from __future__ import annotations
@@ -12,21 +13,21 @@ import msgspec
 
 from gateway.features.demo.mqtt_client import Message
 
-ROOT: Final = "plant/"  # before the site in every topic
-IDENTITIES_MAX: Final = 100_000  # remembered to find repetitions; an hour of the demo
-AHEAD_MAX: Final = 10_000  # numbers kept beyond a gap before the gap is taken for final
+ROOT: Final = "plant/"  # prefix of every topic, before the site name
+IDENTITIES_MAX: Final = 100_000  # message identities kept to detect duplicates; about an hour of the demo
+AHEAD_MAX: Final = 10_000  # sequence numbers buffered after a gap before the gap counts as permanent
 
 
 class Numbers:
-    """The numbers of one epoch: which are there, in bounded memory."""
+    """Tracks which sequence numbers of one epoch were received, in bounded memory."""
 
     def __init__(self, first: int) -> None:
-        self._upto = first  # everything from the first number to this one is there or given up
+        self._upto = first  # every number up to this one was received or is counted as lost
         self._ahead: set[int] = set()
         self._given_up = 0
 
     def add(self, number: int) -> None:
-        """One that arrived, in any order."""
+        """Record a received sequence number. Numbers may arrive in any order."""
         if number > self._upto:
             self._ahead.add(number)
         if len(self._ahead) > AHEAD_MAX:
@@ -39,25 +40,25 @@ class Numbers:
 
     @property
     def missing(self) -> int:
-        """How many are missing below the highest."""
+        """The count of missing sequence numbers below the highest one received."""
         open_gap = max(self._ahead) - self._upto - len(self._ahead) if self._ahead else 0
         return self._given_up + open_gap
 
 
 class Tag(msgspec.Struct, frozen=True):
-    """The last value of one tag as published."""
+    """The last published value of a tag."""
 
     value: Any
     quality: str
 
 
 class Tally:
-    """Counts messages; knows the last value of each tag; finds gaps and repetitions."""
+    """Counts messages, keeps the last value of each tag, and detects gaps and duplicates."""
 
     def __init__(self, *, site: str) -> None:
         self.prefix: Final = f"{ROOT}{site}/"
         self.tags: Final[dict[str, Tag]] = {}
-        self.messages = 0  # of values; retained copies of old ones are not counted
+        self.messages = 0  # value messages, excluding retained ones
         self.scans = 0
         self.unreadable = 0
         self.duplicates = 0
@@ -66,26 +67,26 @@ class Tally:
 
     @property
     def epochs(self) -> int:
-        """How many runs of a gateway were seen."""
+        """The number of gateway runs seen."""
         return len(self._numbers)
 
     @property
     def gaps(self) -> int:
-        """Numbers missing so far, over all topics of each epoch."""
+        """The count of sequence numbers missing so far, across all topics and epochs."""
         return sum(numbers.missing for numbers in self._numbers.values())
 
     @property
     def good(self) -> int:
-        """Tags whose last quality is good."""
+        """The number of tags whose last quality is good."""
         return sum(tag.quality == "good" for tag in self.tags.values())
 
     def take(self, message: Message) -> str | None:
-        """Count one message; the `device/tag` it gives a live value to, None for anything else."""
+        """Count a message. Return `device/tag` if it carries a live value of that tag, otherwise None."""
         if message.retained or not message.topic.startswith(self.prefix):
             return None
         parts = message.topic.removeprefix(self.prefix).split("/")
         if len(parts) > 2 or parts[-1] == "":
-            return None  # a command or its answer
+            return None  # a command or its response
         try:
             fields = msgspec.json.decode(message.payload)
         except msgspec.DecodeError:

@@ -1,7 +1,8 @@
-"""A set-point over MQTT and back: written, answered, published by the plant again, and followed by the water.
+"""Tracks a set-point written over MQTT until it is acknowledged, read back and followed by the water
+temperature.
 
-A state machine without I/O. The set-point returns on another way than the command went: the gateway reads it
-from the plant like any value, so what arrives is what the device holds.
+This is a state machine without I/O. The set-point comes back by a different path than the command: the
+gateway reads it from the plant like any other value, so the published value is the one that the device holds.
 """
 
 from __future__ import annotations
@@ -18,15 +19,15 @@ TARGET: Final = "boiler/setpoint"
 FOLLOWER: Final = "boiler/water_temp"
 LOW_C, HIGH_C = 65.0, 75.0
 TOLERANCE_C: Final = 0.05
-TTL_S: Final = 5  # as a message expiry too: proof of age where a clock is not synchronised
-ANSWER_TIMEOUT_NS: Final = 6_000_000_000  # the rule's own time to live is 5 s
-RETURN_TIMEOUT_NS: Final = 8_000_000_000  # a scan of a second, its publication, and a slow machine
+TTL_S: Final = 5  # also sent as the message expiry, which limits the age even if clocks are not synchronised
+ANSWER_TIMEOUT_NS: Final = 6_000_000_000  # the command rule's time to live is 5 s
+RETURN_TIMEOUT_NS: Final = 8_000_000_000  # allows for a one-second scan, its publication and a slow machine
 MOVED_C: Final = 0.5  # well above the sensor's noise of 0.06
 MOVE_TIMEOUT_NS: Final = 12_000_000_000
 
 
 class Step(enum.Enum):
-    """How far it came."""
+    """The progress of a set-point write."""
 
     ASKED = "asked"
     ANSWERED = "answered"
@@ -36,18 +37,21 @@ class Step(enum.Enum):
 
 
 class WriteBack:
-    """One set-point on its way. Feed it every message that arrives, and the time."""
+    """A set-point write in progress. The caller passes in every received message and the current time."""
 
     def __init__(
         self,
         *,
         tally: Tally,
         value_c: float,
-        id: str,  # noqa: A002 - as in the payload
+        id: str,  # noqa: A002 - named as in the payload
         now_ns: int,
         wall_ms: int,
     ) -> None:
-        """Write `value_c`; `tally` has the water's temperature and hears what follows."""
+        """Prepare a write of `value_c`.
+
+        `tally` supplies the current water temperature and later tag values.
+        """
         self.step = Step.ASKED
         self.failure = ""
         self.value_c: Final = value_c
@@ -62,43 +66,45 @@ class WriteBack:
         self._from_c: Final = float(tally.tags[FOLLOWER].value)
         self._water_c = self._from_c
         self._began_ns: Final = now_ns
-        self._has_returned = False  # it may be published before the answer to the command
+        self._has_returned = False  # the new value may be published before the command's response
 
     @property
     def is_verified(self) -> bool:
-        """Whether the device holds the value and the broker has it from there."""
+        """Whether the set-point was read back from the device and has reached the broker."""
         return self.step in {Step.RETURNED, Step.MOVED}
 
     @property
     def is_over(self) -> bool:
-        """Whether nothing more will come."""
+        """Whether the write has finished, successfully or not."""
         return self.step in {Step.MOVED, Step.FAILED}
 
     def on_message(self, message: Message, *, tag: str | None, now_ns: int) -> None:
-        """What a message means for this set-point; `tag` is what `Tally.take` said of it."""
-        tally = self._tally
+        """Update the progress from a message. `tag` is the result of `Tally.take` for that message."""
+        stats = self._tally
         elapsed_ms = (now_ns - self._began_ns) / 1e6
         if message.topic == f"{self._target}/ack" and not message.retained:
             self._on_answer(message.payload, elapsed_ms)
-        elif tag == TARGET and self.return_ms is None and self._equals(tally.tags[tag].value):
+        elif tag == TARGET and self.return_ms is None and self._equals(stats.tags[tag].value):
             self.return_ms = elapsed_ms
             self._has_returned = True
-        elif tag == FOLLOWER and isinstance(tally.tags[tag].value, (int, float)):
-            self._water_c = tally.tags[tag].value
+        elif tag == FOLLOWER and isinstance(stats.tags[tag].value, (int, float)):
+            self._water_c = stats.tags[tag].value
         self._advance()
 
     def on_time(self, now_ns: int) -> None:
-        """Give up on what did not come."""
+        """Fail the write if its current step has timed out."""
         waited_ns = now_ns - self._began_ns
         if self.step is Step.ASKED and waited_ns > ANSWER_TIMEOUT_NS:
-            self._fail(f"no final answer on {self._target}/ack within {ANSWER_TIMEOUT_NS / 1e9:g} s")
+            self._fail(f"no final response on {self._target}/ack within {ANSWER_TIMEOUT_NS / 1e9:g} s")
         elif self.step is Step.ANSWERED and waited_ns > RETURN_TIMEOUT_NS:
-            self._fail(f"{self.value_c:.1f} did not come back on {self._target}")
+            self._fail(f"{self.value_c:.1f} was not read back on {self._target}")
         elif self.step is Step.RETURNED and waited_ns > MOVE_TIMEOUT_NS:
-            self._fail(f"the water did not follow: {self._from_c:.1f} before, {self._water_c:.1f} °C now")
+            self._fail(
+                f"the water temperature did not follow: {self._from_c:.1f} before, {self._water_c:.1f} °C now"
+            )
 
     def describe(self) -> str:
-        """One line for people."""
+        """Return a one-line, human-readable description of the progress."""
         parts = [f"set-point {self.value_c:.1f} °C"]
         if self.step is Step.ASKED:
             parts[0] += f" written to {self.topic}"
@@ -114,20 +120,20 @@ class WriteBack:
 
     def _on_answer(self, payload: bytes, elapsed_ms: float) -> None:
         try:
-            answer: Any = msgspec.json.decode(payload)
+            response: Any = msgspec.json.decode(payload)
         except msgspec.DecodeError:
-            self._fail(f"the answer is not JSON: {payload[:80]!r}")
+            self._fail(f"the response is not JSON: {payload[:80]!r}")
             return
-        if not isinstance(answer, dict) or answer.get("id") != self._id or self.step is not Step.ASKED:
+        if not isinstance(response, dict) or response.get("id") != self._id or self.step is not Step.ASKED:
             return
-        outcome = answer.get("outcome")
+        outcome = response.get("outcome")
         if outcome in {"accepted", "sent"}:
-            return  # on the way; verified follows, because the tag asks for a read-back
+            return  # intermediate outcome; `verified` follows because the tag requires a read-back
         self.outcome, self.answer_ms = str(outcome), elapsed_ms
         if outcome == "verified":
             self.step = Step.ANSWERED
         else:
-            self._fail(str(answer.get("reason") or "no reason was given"))
+            self._fail(str(response.get("reason") or "no reason was given"))
 
     def _advance(self) -> None:
         if self.step is Step.ANSWERED and self._has_returned:
@@ -140,11 +146,11 @@ class WriteBack:
     def _equals(self, value: Any) -> bool:
         return isinstance(value, (int, float)) and abs(value - self.value_c) < TOLERANCE_C
 
-    def _fail(self, why: str) -> None:
+    def _fail(self, reason: str) -> None:
         if not self.is_over:
-            self.step, self.failure = Step.FAILED, why
+            self.step, self.failure = Step.FAILED, reason
 
 
 def next_value(current_c: Any) -> float:
-    """A set-point that differs from the present one."""
+    """Return a set-point that differs from the current one."""
     return HIGH_C if isinstance(current_c, (int, float)) and current_c < (LOW_C + HIGH_C) / 2 else LOW_C

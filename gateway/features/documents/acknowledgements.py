@@ -8,14 +8,17 @@ from gateway.core.document_transport import AcknowledgedAtSource
 
 
 def apply_acknowledgement(destinations: Mapping[str, object], data: bytes, *, sender: str) -> list[str]:
-    """Return the destinations that may have sent `data`. If there is exactly one, apply it there.
+    """Return the destinations that may have sent the acknowledgement `data`, and apply it if there is exactly
+    one.
 
-    If a document went to several destinations, the sender's address decides, then which of them still waits.
+    If a document went to several destinations, those that match the sender's address are preferred, then
+    those that are still waiting for an acknowledgement.
     """
     matches = {
         name: match
-        for name, one in destinations.items()
-        if isinstance(one, AcknowledgedAtSource) and (match := one.match_acknowledgement(data, sender=sender))
+        for name, destination in destinations.items()
+        if isinstance(destination, AcknowledgedAtSource)
+        and (match := destination.match_acknowledgement(data, sender=sender))
     }
     ranks = {name: (match.is_same_host, match.is_open) for name, match in matches.items()}
     best = [name for name, rank in ranks.items() if rank == max(ranks.values())]

@@ -1,9 +1,10 @@
-"""`/v1/documents`: queues of documents; over the socket of the state also which documents, and what to do.
+"""`/v1/documents`: the status of document queues and, on the control socket, document lists and queue
+actions.
 
-`GET` shows sources and destinations. `GET …/list?type=…&for=…&outcome=…&from=-1h` lists documents, without
-their contents. `PUT …/DESTINATION?do=hold&why=…` holds a queue; `release`, `aside`, `replay`, `retry`,
-`delete` and `forget` are the others. `id=…` names a document, and may come several times.
-`GET …/content?id=…` is one document itself, for the `readers` that the configuration names.
+`GET` shows sources and destinations. `GET …/list?type=…&for=…&outcome=…&from=-1h` lists documents without
+their content. `PUT …/DESTINATION?do=hold&why=…` holds a queue; the other actions are `release`, `aside`,
+`replay`, `retry`, `delete` and `forget`. `id=…` selects a document and may be repeated. `GET …/content?id=…`
+returns one document to the users listed in `readers` in the configuration.
 """
 
 from __future__ import annotations
@@ -52,7 +53,10 @@ LISTED_MAX: Final = 10_000
 LISTED: Final = 100
 DocumentAction: TypeAlias = Literal["hold", "release", "aside", "replay", "retry", "delete", "forget"]
 QueueState: TypeAlias = Literal["ok", "held", "waiting", "removed"]
-"""`waiting`: the destination takes nothing now. `removed`: the configuration has it no longer."""
+"""State of a queue.
+
+`waiting`: the destination is not accepting documents. `removed`: it is no longer configured.
+"""
 _ONE: Final = frozenset({"do", "why", "by", "for", "outcome", "from", "to", "limit"})
 _QUERY: Final = ("id", "type", "source", "label", "where", "for", "outcome", "from", "to")
 _ALLOWED: Final = {
@@ -65,53 +69,53 @@ _ALLOWED: Final = {
 
 
 class DocumentSourceView(msgspec.Struct, frozen=True, kw_only=True):
-    """Where documents come from."""
+    """Status of a document source."""
 
     name: str
     driver: str
     accepted_total: int = 0
-    refused_total: int = 0  # what was no document
-    trouble: str = ""  # why none arrive
-    warning: str = ""  # what maps lacked in its documents since the last start or reload: a time zone
-    counters: Mapping[str, int] = {}  # what its driver counts, in words
+    refused_total: int = 0  # inputs rejected as invalid documents
+    trouble: str = ""  # error that prevents documents from arriving
+    warning: str = ""  # data that maps missed since the last start or reload, such as a time zone
+    counters: Mapping[str, int] = {}  # driver-specific counters, by description
 
 
 class DocumentQueueView(msgspec.Struct, frozen=True, kw_only=True):
-    """Where documents go."""
+    """Status of a destination and its queue."""
 
     name: str
-    driver: str = ""  # empty: it is not configured any more
+    driver: str = ""  # empty if the destination is no longer configured
     state: QueueState
-    reason: str = ""  # why its queue stands still
+    reason: str = ""  # why the queue is stalled
     waiting: int = 0
     waiting_bytes: int = 0
-    oldest_s: float | None = None  # how long the one waits that came in first
-    refused: int = 0  # put aside, until somebody sends them again or deletes them
+    oldest_s: float | None = None  # age of the oldest waiting document
+    refused: int = 0  # dead-lettered documents, kept until they are retried or deleted
     delivered_total: int = 0
-    lost_total: int = 0  # were on disk, and are damaged or gone
-    counters: Mapping[str, int] = {}  # as of a source
+    lost_total: int = 0  # stored documents that were later found damaged or missing
+    counters: Mapping[str, int] = {}  # driver-specific counters, by description
 
 
 class DocumentsView(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to `GET /v1/documents`."""
+    """The response to `GET /v1/documents`."""
 
     sources: tuple[DocumentSourceView, ...] = ()
     destinations: tuple[DocumentQueueView, ...] = ()
-    unrouted_total: int = 0  # accepted, and no route took them
-    size_bytes: int = 0  # of all documents on disk
+    unrouted_total: int = 0  # documents that were accepted but matched no route
+    size_bytes: int = 0  # total size of the documents on disk
     limit_bytes: int = 0
 
 
 class OutcomeView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What became of a document at one destination."""
+    """The delivery outcome of a document at one destination."""
 
     state: State
     reason: str = ""
-    maps: tuple[str, ...] = ()  # that write what is sent; an empty name stands for the document itself
+    maps: tuple[str, ...] = ()  # maps that produce what is sent; an empty name means the unmodified document
 
 
 class DocumentView(msgspec.Struct, frozen=True, kw_only=True):
-    """One document, without its contents."""
+    """A document's metadata, without its content."""
 
     id: str
     received: str
@@ -119,125 +123,132 @@ class DocumentView(msgspec.Struct, frozen=True, kw_only=True):
     type: str
     label: str
     size_bytes: int
-    outcomes: dict[str, OutcomeView]  # by destination; empty: no route took it
+    outcomes: dict[str, OutcomeView]  # by destination; empty if no route matched
 
 
 class DocumentList(msgspec.Struct, frozen=True, kw_only=True):
-    """The newest that were asked for, oldest first."""
+    """The newest documents that match a query, oldest first."""
 
     documents: tuple[DocumentView, ...]
-    left_out: int = 0  # older ones that match, too
+    left_out: int = 0  # number of older matching documents that were omitted
 
 
 class DocumentsDone(msgspec.Struct, frozen=True, kw_only=True):
-    """What was done, in a line for people, and to how many documents."""
+    """The result of a queue action: a one-line description and the number of documents affected."""
 
     done: str
     documents: int = 0
 
 
 class DocumentRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """What somebody wants done at a destination."""
+    """A request for an action on a destination's queue."""
 
     action: DocumentAction
     destination: str
     by: str
     why: str = ""
-    peer: str = ""  # as for `ContentRequest`
-    query: DocumentQuery = DocumentQuery()  # for `replay`; of it the ids for `retry` and `delete`
+    peer: str = ""  # the client's address
+    # selects documents for `replay`; `retry` and `delete` use only its ids
+    query: DocumentQuery = DocumentQuery()
 
 
 class ContentRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody wants to look at a document."""
+    """A request to read a document's content."""
 
     id: Position
-    reader: str  # whose right counts
-    by: str  # the same, with the user that the system knows
+    reader: str  # the user whose permission is checked
+    by: str  # the reader for the audit log, including the authenticated user
     why: str = ""
-    peer: str = ""  # the address of a browser or program
+    peer: str = ""  # the client's address
 
 
 class DocumentPage(msgspec.Struct, frozen=True, kw_only=True):
-    """Newest first."""
+    """A page of documents, newest first."""
 
     documents: tuple[DocumentView, ...]
-    next: str | None  # `before` of the next page; null: there is none
+    next: str | None  # the `before` value for the next page; null on the last page
 
 
 class DocumentRefusal(msgspec.Struct, frozen=True, kw_only=True):
-    """What a destination said when it refused a document."""
+    """The response with which a destination rejected a document."""
 
     destination: str
     text: str
 
 
 class DocumentContent(msgspec.Struct, frozen=True, kw_only=True):
-    """One document as people read it: named fields, or text. Neither where it is no text."""
+    """A document in readable form, as named fields or as text. Both are empty for a binary document."""
 
     document: DocumentView
     parts: tuple[ShownPart, ...] = ()
     text: str = ""
-    is_cut: bool = False  # there is more than is shown
-    trouble: str = ""  # why it is not shown as its type should be
+    is_cut: bool = False  # whether the content is truncated
+    trouble: str = ""  # why the document cannot be formatted according to its type
     refusals: tuple[DocumentRefusal, ...] = ()
 
 
 class DocumentsSource(Protocol):
-    """Who knows the documents. What it cannot do it refuses with a `GatewayError`."""
+    """Access to documents for the `/v1` API. Methods reject a request by raising `GatewayError`."""
 
     def view(self) -> DocumentsView:
-        """Its queues now."""
+        """Return the current status of the sources and queues."""
         ...
 
     async def list(self, query: DocumentQuery, limit: int, *, by: str) -> DocumentList:
-        """Without contents. A search for text is written down first."""
+        """List the matching documents without their content. A text search is audited first."""
         ...
 
     async def content(self, request: ContentRequest) -> bytes:
-        """One document with its content. Who looked is written down first. Raises `ContentForbidden`."""
+        """Return a document's content, after auditing the access. Raises `ContentForbidden`."""
         ...
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
-        """Written down first, then done, then what became of it."""
+        """Audit a queue action, execute it, then audit its outcome."""
         ...
 
 
 class ContentForbidden(GatewayError):
-    """The content of documents is not for everybody."""
+    """The user is not allowed to read the content of documents."""
 
 
 @runtime_checkable
 class PassingDocuments(Protocol):
-    """The service `documents` for people who are logged in. Refuses as `DocumentsSource`.
+    """The `documents` service as used by logged-in users. Raises the same errors as `DocumentsSource`.
 
-    Whether somebody may look at contents is judged by who asks here, and told as `may_look`.
+    The caller decides whether the user may read content and passes the result as `may_look`.
     """
 
     def status(self) -> DocumentsView:
-        """Its queues now."""
+        """Return the current status of the sources and queues."""
         ...
 
     async def page(
         self, query: DocumentQuery, limit: int, *, by: str, peer: str, may_look: bool
     ) -> DocumentPage:
-        """Without contents. A search for text looks into documents, and is written down first."""
+        """Return a page of documents without their content.
+
+        A text search reads content, so it is audited first.
+        """
         ...
 
     async def readable(self, request: ContentRequest, *, may_look: bool) -> DocumentContent:
-        """One document. Who looked, or wanted to, is written down first."""
+        """Return a document in readable form. The access is audited first, even if it is denied."""
         ...
 
     async def original(self, request: ContentRequest, *, may_look: bool, begin: int = 0) -> tuple[bytes, int]:
-        """As above, byte for byte: some from `begin` on, and how many the document has."""
+        """Return a chunk of a document's raw bytes from offset `begin`, and its total size.
+
+        Audited like `readable`.
+        """
         ...
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
-        """As `DocumentsSource.execute`."""
+        """Execute a queue action. See `DocumentsSource.execute`."""
         ...
 
 
 class _DocumentService(Protocol):
-    """The service `documents`."""
+    """The part of the `documents` service that these routes use."""
 
     def documents_source(self) -> DocumentsSource | None: ...
 
@@ -251,7 +262,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             raise not_served(request)
         documents = service.documents_source()
         if documents is None:
-            raise Refused(503, "documents are not served now")
+            raise Refused(503, "the documents service is not available")
         return documents
 
     async def search(request: Request) -> Answer:
@@ -269,14 +280,15 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     async def change(request: Request) -> Answer:
         documents, name = source(request), request.variables["destination"]
         with _refusals():
-            wanted = request_of(name, request.query, ports.clock.wall_ns(), who=request.caller.name)
-            return answer(await documents.execute(wanted))
+            queue_request = request_of(name, request.query, ports.clock.wall_ns(), who=request.caller.name)
+            return answer(await documents.execute(queue_request))
 
     def explain(request: Request) -> Refused:
         source(request)
         if request.listener is not Listener.SOCKET:
             return Refused(
-                403, "documents are listed and sent by the socket `control` in the state directory"
+                403,
+                "documents can only be listed and resent through the `control` socket in the state directory",
             )
         return Refused(405, f"found {request.method}, expected GET of {LIST}, or PUT of a queue")
 
@@ -287,7 +299,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             path="/documents",
             role=Role.VIEWER,
             handle=lambda request: answer(source(request).view()),
-            summary="Sources, destinations, and what waits.",
+            summary="Status of document sources, destinations and queues.",
             served=Listener.V1,
             gives=DocumentsView,
         ),
@@ -295,20 +307,20 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             method="GET",
             path="/documents/list",
             handle=search,
-            summary="Documents, without their content.",
+            summary="List documents, without their content.",
             gives=DocumentList,
         ),
         on_socket(
             method="GET",
             path="/documents/content",
             handle=content,
-            summary="One document, for the readers that the configuration names.",
+            summary="Get a document's content. Only for the users in `readers`.",
         ),
         on_socket(
             method="PUT",
             path="/documents/{destination*}",
             handle=change,
-            summary="Change the queue of a destination.",
+            summary="Perform an action on a destination's queue.",
             gives=DocumentsDone,
         ),
         Fallback(PATH, explain),
@@ -330,7 +342,10 @@ def _refusals() -> Iterator[None]:
 
 
 def list_of(query: str, now_ns: int) -> tuple[DocumentQuery, int]:
-    """Which documents, and how many at most. Raises `ValueError`, for people."""
+    """Parse the query string of a list request into (query, limit).
+
+    Raises `ValueError` with a user-facing message.
+    """
     fields = _fields(query, "list")
     text = fields.get("limit", [str(LISTED)])[0]
     if not (text.isascii() and text.isdigit() and 0 < int(text[:9]) <= LISTED_MAX):
@@ -339,37 +354,42 @@ def list_of(query: str, now_ns: int) -> tuple[DocumentQuery, int]:
 
 
 def request_of(name: str, query: str, now_ns: int, *, who: str) -> DocumentRequest:
-    """What a request asks for; `who` is the user it came from. Raises `ValueError`, for people."""
+    """Parse the query string of a queue action by user `who`.
+
+    Raises `ValueError` with a user-facing message.
+    """
     action = parse_qs(query).get("do", [""])[-1]
     if action not in get_args(DocumentAction):
         raise ValueError(f"do: found {action!r}, expected one of {', '.join(get_args(DocumentAction))}")
     fields = _fields(query, action)
-    why, claimed = printable_of(fields, "why"), printable_of(fields, "by")
-    wanted = _query({key: texts for key, texts in fields.items() if key in _QUERY}, now_ns)
-    if action == "replay" and wanted == DocumentQuery():
-        raise ValueError("found no document, expected id=…, or from=… and others: all would be sent again")
+    reason, claimed = printable_of(fields, "why"), printable_of(fields, "by")
+    selection = _query({key: texts for key, texts in fields.items() if key in _QUERY}, now_ns)
+    if action == "replay" and selection == DocumentQuery():
+        raise ValueError(
+            "found no document filter, expected id=…, from=… or another filter: otherwise all would be resent"
+        )
     return DocumentRequest(
-        action=action,  # type: ignore[arg-type]  # one of them, see above
+        action=action,  # type: ignore[arg-type]  # validated above
         destination=name,
         by=signed_by(who, claimed),
-        why=why,
-        query=wanted,
+        why=reason,
+        query=selection,
     )
 
 
 def content_of(query: str, *, who: str) -> ContentRequest:
-    """Which document somebody wants to look at. Raises `ValueError`, for people."""
+    """Parse the query string of a content request. Raises `ValueError` with a user-facing message."""
     fields = _fields(query, "content")
     ids = fields.get("id", [])
     if len(ids) != 1:
-        raise ValueError(f"id: found {len(ids)}, expected that of one document")
-    why, claimed = printable_of(fields, "why"), printable_of(fields, "by")
+        raise ValueError(f"id: found {len(ids)}, expected exactly one document ID")
+    reason, claimed = printable_of(fields, "why"), printable_of(fields, "by")
     by = signed_by(who, claimed)
-    return ContentRequest(id=id_of(ids[0]), reader=claimed or who, by=by, why=why)
+    return ContentRequest(id=id_of(ids[0]), reader=claimed or who, by=by, why=reason)
 
 
-def _fields(query: str, what: str) -> dict[str, list[str]]:
-    allowed = _ALLOWED.get(what, {"do", "why", "by"})
+def _fields(query: str, action: str) -> dict[str, list[str]]:
+    allowed = _ALLOWED.get(action, {"do", "why", "by"})
     return parameters(query, sorted(allowed), repeated=allowed - _ONE)
 
 
@@ -377,12 +397,12 @@ def _query(fields: dict[str, list[str]], now_ns: int) -> DocumentQuery:
     state = fields.get("outcome", [""])[0]
     if state and state not in get_args(State):
         raise ValueError(f"outcome: found {state!r}, expected one of {', '.join(get_args(State))}")
-    where: dict[str, tuple[str, ...]] = {}
+    field_filters: dict[str, tuple[str, ...]] = {}
     for text in fields.get("where", []):
-        place, equals, pattern = text.partition("=")
-        if not (place and equals):
-            raise ValueError("where: expected a place and a pattern, such as MSH-9.1=ADT")
-        where[place] = (*where.get(place, ()), pattern)
+        field_path, equals, pattern = text.partition("=")
+        if not (field_path and equals):
+            raise ValueError("where: expected a field path and a pattern, such as MSH-9.1=ADT")
+        field_filters[field_path] = (*field_filters.get(field_path, ()), pattern)
     times = {}
     for key in fields.keys() & {"from", "to"}:
         try:
@@ -396,7 +416,7 @@ def _query(fields: dict[str, list[str]], now_ns: int) -> DocumentQuery:
         types=tuple(fields.get("type", [])),
         sources=tuple(fields.get("source", [])),
         labels=tuple(fields.get("label", [])),
-        where=where,
+        where=field_filters,
         destination=fields.get("for", [""])[0],
-        state=state or None,  # type: ignore[arg-type]  # as above
+        state=state or None,  # type: ignore[arg-type]  # validated above
     )

@@ -1,8 +1,8 @@
-"""The list of documents, for people: what each one is, and what became of it. Nothing of their contents.
+"""A searchable index of document metadata and delivery outcomes. It holds no document content.
 
-Nothing is read before somebody asks. Then the journal is read backwards: as far as the question needs, and
-the rest bit by bit. The list is a private database in the system's folder for temporary files, and ends with
-the process.
+Nothing is read until the first query. The journal is then read backwards: as far as the query needs, and the
+rest incrementally. The index is a private database in the system's temporary directory, and disappears when
+the process exits.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from gateway.features.documents.search import DocumentQuery, FoundDocument, Outc
 from gateway.pipeline.journal.acknowledged import Acknowledged
 from gateway.pipeline.journal.reader import Reader
 
-PAUSE_S: Final = 0.002  # after each piece of a long journal: values go first
+PAUSE_S: Final = 0.002  # pause after each chunk of a long journal, so that tag values have priority
 CACHE_KB: Final = 4096
 _END: Final[Position] = (1 << 32, 0)
 _TABLES: Final = """
@@ -45,27 +45,27 @@ _STATES: Final[Mapping[State, str]] = {
 
 
 class DocumentCatalogue:
-    """For one thread at a time. Everything blocks, and raises `StorageError` and `sqlite3.Error`.
+    """The document index. Not thread-safe. Methods block, and raise `StorageError` or `sqlite3.Error`.
 
-    After an error it has to be made anew: it may have half of a file.
+    After an error it must be recreated, because a segment may be only partly indexed.
     """
 
     def __init__(self, read_from: Callable[[Position], Reader]) -> None:
-        """`read_from(after)`: all documents behind a position."""
+        """`read_from(after)` returns a reader of all documents after a journal position."""
         self._read_from: Final = read_from
-        self._reader: Reader | None = None  # of what comes
-        self._after: Position = (0, 0)  # everything behind it was read
-        self._unread: list[Segment] = []  # files before that, oldest first
-        self._known: dict[int, tuple[Position, Position]] = {}  # files by number: between which positions
+        self._reader: Reader | None = None  # reads newly appended records
+        self._after: Position = (0, 0)  # everything after this position is indexed
+        self._unread: list[Segment] = []  # older segments that are not indexed yet, oldest first
+        self._known: dict[int, tuple[Position, Position]] = {}  # segment index → its range of positions
         self._acknowledged: Mapping[str, Acknowledged] = {}
         self._is_wanted: Callable[[], bool] = lambda: True
         self._database: Final = open_scratch_database(_TABLES, cache_kb=CACHE_KB)
 
     def close(self) -> None:
-        """Nothing is left of it."""
+        """Close and discard the database."""
         self._database.close()
 
-    # What stands in the journal
+    # Indexing the journal
 
     def read_on(
         self,
@@ -74,9 +74,10 @@ class DocumentCatalogue:
         *,
         is_wanted: Callable[[], bool],
     ) -> None:
-        """Take in what came since the last time. Older ones are read when a question needs them.
+        """Index the records added since the last call. Older records are indexed when a query needs them.
 
-        `segments`: files of the journal. `acknowledged`: what was done, by queue, as of before this call.
+        `segments` are the journal's files. `acknowledged` has the completed positions of each queue, captured
+        before this call.
         """
         self._acknowledged, self._is_wanted = acknowledged, is_wanted
         if self._reader is None:
@@ -97,11 +98,11 @@ class DocumentCatalogue:
 
     @property
     def has_unread(self) -> bool:
-        """Whether there are files that no question needed yet."""
+        """Whether some older segments have not been indexed yet."""
         return bool(self._unread)
 
     def read_back(self) -> None:
-        """One more file, older than all that is known; nothing where a question has read all meanwhile."""
+        """Index the next older segment. Do nothing if a query has already indexed them all."""
         if not self._unread:
             return
         segment = self._unread[-1]
@@ -112,17 +113,17 @@ class DocumentCatalogue:
     def _take_in(self, reader: Reader, *, upto: Position) -> None:
         try:
             while True:
-                self._add([from_record(one) for one in reader.read() if one.position <= upto])
+                self._add([from_record(record) for record in reader.read() if record.position <= upto])
                 if reader.is_at_end or reader.position >= upto:
                     return
                 if not self._is_wanted():
-                    raise StorageError("documents are not served any more")
+                    raise StorageError("the documents service has stopped")
                 time.sleep(PAUSE_S)
         finally:
             reader.close()
 
     def _add(self, documents: Sequence[StoredDocument]) -> None:
-        """In any order: the last record of a document says what became of it."""
+        """Add records to the index, in any order. A document's latest record determines its outcome."""
         with change(self._database) as database:
             database.executemany(
                 "INSERT INTO documents VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE"
@@ -139,38 +140,40 @@ class DocumentCatalogue:
             )
 
     def _outcomes(self, documents: Iterable[StoredDocument]) -> Iterator[tuple[Any, ...]]:
-        for one in documents:
-            for queue in one.destinations:
+        for stored in documents:
+            for queue in stored.destinations:
                 destination = queue.removesuffix(REFUSED)
-                translation = one.translations.get(destination)
+                translation = stored.translations.get(destination)
                 maps = "" if translation is None else msgspec.json.encode(translation.maps).decode()
                 done = self._acknowledged.get(queue)
-                is_done = done is not None and one.position in done
-                yield *one.id, destination, queue, *one.position, one.note, maps, is_done
+                is_done = done is not None and stored.position in done
+                yield *stored.id, destination, queue, *stored.position, stored.note, maps, is_done
 
     def _forget_gone(self, segments: Iterable[Segment]) -> None:
-        """What stood in files that were deleted."""
-        present = {one.index: (one.after, one.last) for one in segments}
-        self._unread = [one for one in self._unread if one.index in present]
+        """Remove the documents whose segments were deleted."""
+        present = {segment.index: (segment.after, segment.last) for segment in segments}
+        self._unread = [segment for segment in self._unread if segment.index in present]
         for index in self._known.keys() - present.keys():
-            where = "(last_epoch, last_number) > (?, ?) AND (last_epoch, last_number) <= (?, ?)"
+            condition = "(last_epoch, last_number) > (?, ?) AND (last_epoch, last_number) <= (?, ?)"
             after, last = self._known[index]
-            gone = f"SELECT epoch, number FROM documents WHERE {where}"  # noqa: S608 - ours
+            deleted_ids = f"SELECT epoch, number FROM documents WHERE {condition}"  # noqa: S608 - ours
             self._database.execute(
-                f"DELETE FROM outcomes WHERE (epoch, number) IN ({gone})",  # noqa: S608 - as above
+                f"DELETE FROM outcomes WHERE (epoch, number) IN ({deleted_ids})",  # noqa: S608 - constant SQL
                 (*after, *last),
             )
-            self._database.execute(f"DELETE FROM documents WHERE {where}", (*after, *last))  # noqa: S608 - as above
+            # as above
+            self._database.execute(f"DELETE FROM documents WHERE {condition}", (*after, *last))  # noqa: S608
         self._known = present
 
-    # What people ask for
+    # Queries
 
     def find(self, query: DocumentQuery, limit: int) -> list[FoundDocument]:
-        """The newest that match, newest first."""
+        """Return up to `limit` matching documents, newest first."""
         while True:
-            where, values = self._conditions(query)
+            condition, values = self._conditions(query)
             rows = self._database.execute(
-                f"SELECT * FROM documents WHERE {where} ORDER BY epoch DESC, number DESC LIMIT ?",  # noqa: S608 - ours
+                # ours
+                f"SELECT * FROM documents WHERE {condition} ORDER BY epoch DESC, number DESC LIMIT ?",  # noqa: S608
                 (*values, limit),
             ).fetchall()
             if len(rows) == limit or not self._has_older(query):
@@ -178,36 +181,38 @@ class DocumentCatalogue:
             self.read_back()
 
     def ids(self, query: DocumentQuery) -> set[Position]:
-        """Of all that match."""
+        """Return the IDs of all matching documents."""
         while self._has_older(query):
             self.read_back()
-        where, values = self._conditions(query)
-        return set(self._database.execute(f"SELECT epoch, number FROM documents WHERE {where}", values))  # noqa: S608 - ours
+        condition, values = self._conditions(query)
+        # ours
+        return set(self._database.execute(f"SELECT epoch, number FROM documents WHERE {condition}", values))  # noqa: S608
 
     def _has_older(self, query: DocumentQuery) -> bool:
-        """Whether some may match that were not read yet."""
+        """Return whether segments that are not indexed yet may contain matches."""
         if query.ids and min(query.ids) > self._after:
             return False
-        if all(one.last_time_ns < query.since_ns for one in self._unread):
+        if all(segment.last_time_ns < query.since_ns for segment in self._unread):
             return False
         if query.state not in {"waiting", "refused"}:
             return True
         done = [
-            one.low
-            for name, one in self._acknowledged.items()
+            acknowledged.low
+            for name, acknowledged in self._acknowledged.items()
             if name.endswith(REFUSED) == (query.state == "refused")
             and query.destination in {"", name.removesuffix(REFUSED)}
         ]
         if self._unread[-1].last > min(done, default=_END):
-            return True  # else these queues are done with all that is older
-        where, values = self._conditions(query, is_whole=False)
-        found = self._database.execute(f"SELECT 1 FROM documents WHERE {where} LIMIT 1", values)  # noqa: S608 - ours
-        return found.fetchone() is not None  # sent again since: what became of it before is in older files
+            return True  # otherwise these queues have completed all older records
+        condition, values = self._conditions(query, is_whole=False)
+        # ours
+        cursor = self._database.execute(f"SELECT 1 FROM documents WHERE {condition} LIMIT 1", values)  # noqa: S608
+        return cursor.fetchone() is not None  # a resent document has its earlier outcomes in older segments
 
     def _found(
-        self, epoch: int, number: int, last_epoch: int, last_number: int, received_ns: int, *said: Any
+        self, epoch: int, number: int, last_epoch: int, last_number: int, received_ns: int, *metadata: Any
     ) -> FoundDocument:
-        source, type_, label, size_bytes = said
+        source, type_, label, size_bytes = metadata
         outcomes = self._database.execute(
             "SELECT destination, queue, queue IN queues, is_done, reason, maps FROM outcomes"
             " WHERE epoch = ? AND number = ?",
@@ -225,9 +230,12 @@ class DocumentCatalogue:
         )
 
     def _conditions(self, query: DocumentQuery, *, is_whole: bool = True) -> tuple[str, list[Any]]:
-        """SQL of a query. Names are ours, and what people typed never becomes text of it.
+        """Return the SQL condition of a query and its parameters.
 
-        `is_whole`: documents of which everything was read; else all others.
+        User input is only ever passed as parameters.
+
+        If `is_whole` is true, select the documents whose records are all indexed; otherwise select the
+        others.
         """
         parts = [f"(epoch, number) {'>' if is_whole else '<='} (?, ?) AND received >= ? AND received < ?"]
         values: list[Any] = [*self._after, query.since_ns, min(query.until_ns, (1 << 63) - 1)]
@@ -240,8 +248,8 @@ class DocumentCatalogue:
             values += query.before
         for column, patterns in (("type", query.types), ("source", query.sources), ("label", query.labels)):
             for sign, texts in (
-                ("", [one for one in patterns if not one.startswith(EXCLUDE)]),
-                ("NOT ", [one[1:] for one in patterns if one.startswith(EXCLUDE)]),
+                ("", [pattern for pattern in patterns if not pattern.startswith(EXCLUDE)]),
+                ("NOT ", [pattern[1:] for pattern in patterns if pattern.startswith(EXCLUDE)]),
             ):
                 if texts:
                     parts.append(f"{sign}({' OR '.join([f'{column} GLOB ?'] * len(texts))})")
@@ -260,22 +268,22 @@ class DocumentCatalogue:
         return " AND ".join(parts), values
 
 
-def _row(one: StoredDocument) -> tuple[Any, ...]:
-    document = one.document
-    said = one.source, document.type, one.label, document.size_bytes
-    return *one.id, *one.position, document.received_ns, *said
+def _row(stored: StoredDocument) -> tuple[Any, ...]:
+    document = stored.document
+    metadata = stored.source, document.type, stored.label, document.size_bytes
+    return *stored.id, *stored.position, document.received_ns, *metadata
 
 
 def _outcome(queue: str, is_known: int, is_done: int, reason: str, maps: str) -> Outcome:
-    """Of the last record that had the destination."""
+    """Return a document's outcome from the latest record that includes the destination."""
     written_by = msgspec.json.decode(maps, type=tuple[str, ...]) if maps else ()
     if not is_known:
-        return Outcome(state="deleted", reason="nobody knows this destination any more", maps=written_by)
+        return Outcome(state="deleted", reason="this destination no longer exists", maps=written_by)
     if queue.endswith(REFUSED):
         return Outcome(state="deleted" if is_done else "refused", reason=reason, maps=written_by)
     return Outcome(state="delivered" if is_done else "waiting", maps=written_by)
 
 
 def _glob(pattern: str) -> str:
-    """Only `*` means something in ours."""
-    return "".join(f"[{one}]" if one in "?[" else one for one in pattern)
+    """Convert a pattern whose only wildcard is `*` to an SQLite GLOB pattern."""
+    return "".join(f"[{char}]" if char in "?[" else char for char in pattern)

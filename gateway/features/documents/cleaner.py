@@ -1,4 +1,4 @@
-"""Deletes objects of the spool that no record names any more, and saves which ones are named."""
+"""Deletes spool objects that no record references any more, and saves the list of referenced objects."""
 
 from __future__ import annotations
 
@@ -17,11 +17,14 @@ from gateway.pipeline.journal.journal import Journal
 
 _log = logging.getLogger("gateway.documents")
 
-_SEGMENTS: Final = 16  # into so many parts what is kept is divided, by size: one is deleted at once
+_SEGMENTS: Final = 16  # the size limit is divided into this many segments, which are deleted one at a time
 
 
 class SpoolCleaner:
-    """For the owner's thread; the journal's does the file work."""
+    """Deletes unreferenced spool objects.
+
+    Call it on the owner's thread; file I/O runs on the journal's thread.
+    """
 
     def __init__(
         self,
@@ -34,7 +37,9 @@ class SpoolCleaner:
         wait_ns: int,
         save_ns: int,
     ) -> None:
-        """`wait_ns`: how long an object outlives its last record; `save_ns`: how often the list is saved."""
+        """`wait_ns` is how long an object outlives its last record; `save_ns` is how often references are
+        saved.
+        """
         self._journal = journal
         self._spool = spool
         self._references = references
@@ -44,18 +49,18 @@ class SpoolCleaner:
         self._save_ns = save_ns
         self._saved_ns = 0  # monotonic
         self._saved_upto: Position = (0, 0)
-        self._released: dict[str, tuple[int, int]] = {}  # object → since when no record names it, its size
-        self._sealed_bytes = 0  # of the spool, when the last segment began
+        self._released: dict[str, tuple[int, int]] = {}  # digest → (time when it became unreferenced, size)
+        self._sealed_bytes = 0  # size of the spool when the current segment started
 
     def set_limit(self, max_bytes: int) -> None:
         """Change `max_bytes`."""
         self._part_bytes = max_bytes // _SEGMENTS
 
     def prepare(self) -> None:
-        """Before the journal deletes what it has to.
+        """Seal the current segment if necessary. Call this before the journal applies retention.
 
-        A segment with small records may stand for large objects: it ends before it stands for too much, and
-        where the disk gets full, or nothing of it could be deleted.
+        A segment of small records may reference large objects. It is sealed before it references too many
+        bytes, and when the disk is filling up, because an open segment cannot be deleted.
         """
         self._references.room_bytes = self._spool.room_bytes
         self._references.leaving_bytes = sum(size for _, size in self._released.values())
@@ -68,10 +73,13 @@ class SpoolCleaner:
             self._journal.seal(LANE)
 
     def clean(self) -> None:
-        """After the journal deleted what it had to."""
+        """Schedule the deletion of unreferenced objects.
+
+        Call this after the journal has applied retention.
+        """
         now_ns, end = self._clock.monotonic_ns(), self._journal.end(LANE)
-        for one in self._references.release(self._journal.segments(LANE)[0].after):
-            self._released[one.digest] = now_ns, one.size_bytes
+        for reference in self._references.release(self._journal.segments(LANE)[0].after):
+            self._released[reference.digest] = now_ns, reference.size_bytes
         due = [
             digest for digest, (since_ns, _) in self._released.items() if now_ns - since_ns >= self._wait_ns
         ]
@@ -84,32 +92,39 @@ class SpoolCleaner:
         self._journal.save_cursors(LANE).on_commit(partial(self._on_saved, data, due))
 
     def discard(self, digest: str) -> None:
-        """No record will come for this object: it goes, unless another one names it."""
+        """Delete an object whose record will never be written, unless another record references it."""
         self._spool.settle(digest)
         self._journal.run_soon(LANE, partial(self._remove, digest))
 
     def _on_saved(self, data: bytes, due: list[str]) -> None:
-        """Only now: a cursor from before a power cut would still want these objects."""
+        """Delete objects once the cursors are durable: after a power cut, an older cursor would still need
+        them.
+        """
         self._journal.run_soon(LANE, partial(try_to_write, partial(self._references.write, data)))
         for digest in due:
             self._journal.run_soon(LANE, partial(self._remove, digest))
 
     def _remove(self, digest: str) -> None:
-        """On the writer's thread."""
+        """Delete an object unless it is referenced. Runs on the journal's writer thread."""
         try:
             self._spool.remove(digest, self._references)
         except OSError as error:
-            _log.warning("an object cannot be deleted", extra={"digest": digest, "reason": error.strerror})
+            _log.warning(
+                "cannot delete a stored document object", extra={"digest": digest, "reason": error.strerror}
+            )
 
     def close(self) -> None:
-        """Save the list with the last records. The journal is closed next."""
+        """Save the references, including those of the last records.
+
+        Call this just before the journal is closed.
+        """
         write = partial(self._references.write, self._references.save(self._journal.end(LANE)))
         self._journal.save_cursors(LANE).on_commit(partial(try_to_write, write))
 
 
 def try_to_write(write: Callable[[], None]) -> None:
-    """A small file that the log can replace: its loss is logged and stops nothing."""
+    """Write a small file that can be rebuilt from the journal. A failure is only logged."""
     try:
         write()
     except StorageError as error:
-        _log.warning("a list of documents cannot be written", extra={"reason": str(error)})
+        _log.warning("cannot write a document list", extra={"reason": str(error)})

@@ -18,13 +18,13 @@ class HasLoad(Protocol):
     """A source that accepts connections itself, or the `listener` attribute of a source."""
 
     def load(self) -> ListenerLoad:
-        """Return how many connections it has and may have."""
+        """Return the current and the maximum number of connections."""
         ...
 
 
 @runtime_checkable
 class HasComponents(Protocol):
-    """A source with parts that can fail by themselves, such as an index."""
+    """A source with parts that can fail independently, such as an index."""
 
     def components(self, source: str) -> Iterable[Component]:
         """Return these parts, named after the source."""
@@ -43,20 +43,20 @@ class HasWarnings(Protocol):
 def source_components(
     name: str, transport: DocumentSource, *, handled: int, task: str
 ) -> Iterator[Component]:
-    """Yield a source and its parts. `handled` counts the documents that it has accepted or refused."""
-    trouble = transport.trouble
+    """Yield a source and its parts. `handled` counts the documents that it has accepted or rejected."""
+    error = transport.trouble
     listener: object = getattr(transport, "listener", transport)
     yield Component(
         kind=ComponentKind.SOURCE,
         name=name,
-        state=ComponentState.DOWN if trouble else ComponentState.OK,
-        reason=trouble,
+        state=ComponentState.DOWN if error else ComponentState.OK,
+        reason=error,
         warnings=transport.warnings() if isinstance(transport, HasWarnings) else (),
         unit="documents",
         progress=handled,
         tasks=(task,),
         listener=listener.load() if isinstance(listener, HasLoad) else None,
-        message=source_warning(name, trouble) if trouble else "",
+        message=source_warning(name, error) if error else "",
     )
     if isinstance(transport, HasComponents):
         yield from transport.components(name)
@@ -65,7 +65,10 @@ def source_components(
 def destination_component(
     queue: QueueStatus, view: DocumentQueueView, *, task: str, is_uplink: bool
 ) -> Component:
-    """Return a destination. A failed attempt alone is no finding: the model notices a queue that stalls."""
+    """Return the component of a destination.
+
+    A failed attempt alone is not reported, because the health model detects a stalled queue.
+    """
     warnings = list(queue_warnings(view))
     is_stopped = view.state in {"held", "removed"}
     state, reason = ComponentState.OK, view.reason
@@ -73,17 +76,18 @@ def destination_component(
         reason = f"held: {reason}" if view.state == "held" else reason
         state = ComponentState.DOWN if queue.waiting else ComponentState.STANDBY
     elif queue.trouble and queue.waiting and (view.oldest_s or 0) >= STILL_S:
-        state = ComponentState.STANDBY if is_uplink else ComponentState.DOWN  # an uplink reports itself
+        # an uplink reports its own failure
+        state = ComponentState.STANDBY if is_uplink else ComponentState.DOWN
     if queue.refused and not state.is_finding:
         state = ComponentState.DEGRADED
-        reason = f"{queue.refused} set aside: see `gateway documents list --outcome refused`"
+        reason = f"{queue.refused} dead-lettered: see `gateway documents list --outcome refused`"
     # Confirmations may take hours, and the destination has its own timeout for them.
     awaiting = 0 if queue.trouble else queue.awaiting_confirmation
     return Component(
         kind=ComponentKind.DESTINATION,
         name=queue.name,
         state=state,
-        reason="; ".join(warnings) if len(warnings) > 1 else reason,  # the model finds both texts there
+        reason="; ".join(warnings) if len(warnings) > 1 else reason,  # the health model needs both texts
         pending=0 if is_stopped else max(0, queue.waiting - awaiting),
         pending_age_ns=0 if awaiting else round((view.oldest_s or 0) * NS_PER_S),
         unit="documents",

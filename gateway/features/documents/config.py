@@ -1,4 +1,6 @@
-"""The section `documents`, with the models of its drivers, and routes that can find what they ask for."""
+"""Reads and validates the `documents` section: sources and destinations with their drivers' models, and
+routes.
+"""
 
 from __future__ import annotations
 
@@ -46,9 +48,7 @@ _ADDRESS: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S+", re.ASCII)
 
 def _system_address(text: str) -> str:
     if not _ADDRESS.fullmatch(text):
-        raise value_fault(
-            shown(text), "an address such as 'https://clinic.example/patients' or 'urn:oid:1.2.3'"
-        )
+        raise value_fault(shown(text), "a URI such as 'https://clinic.example/patients' or 'urn:oid:1.2.3'")
     return text
 
 
@@ -62,46 +62,46 @@ class DocumentsSection(Model):
         "7d",
         validate_default=True,
         alias="keep",
-        description="How long documents stay after they were delivered, so that they can be sent again. Only "
-        "time in which the gateway runs counts.",
+        description="How long delivered documents are kept so that they can be resent. Only time while the "
+        "gateway is running counts.",
     )
-    # Limit (Documents): All documents on disk.
-    # Beyond: Delivered documents are deleted early, the oldest first.
-    # Key: `max` of `documents`
+    # Limit (Documents): Total size of the documents on disk.
+    # Beyond: Delivered documents are deleted early, oldest first.
     max_bytes: Annotated[int, Size("10MB")] = Field(
         "2GB",
         validate_default=True,
         alias="max",
-        description="Largest size of all documents on disk. Above it delivered documents are deleted early, "
-        "the oldest first.",
+        description="Maximum total size of the documents on disk. Above it, delivered documents are deleted "
+        "early, oldest first.",
     )
     readers: Texts = Field(
         None,
-        description="Users of this machine who may look at the content of documents with `gateway documents "
-        "show`. Default: nobody.",
+        description="Users of this machine who may read the content of documents with `gateway documents "
+        "show`. Default: none.",
     )
     patients: PatientsSection | None = Field(
-        None, description="Which patient has which device, for maps that write results of patients."
+        None, description="Assignment of devices to patients, for maps that produce patient results."
     )
     systems: dict[str, SystemAddress] = Field(
         default_factory=dict,
-        description="URIs of the assigning authorities and code systems that messages name, for maps: "
-        '`{CLINIC: "https://clinic.example/patients"}`.',
+        description="URIs of the assigning authorities and code systems that messages refer to, for use in "
+        'maps: `{CLINIC: "https://clinic.example/patients"}`.',
     )
     sources: Annotated[dict[Any, Any], DriverEnds("source")] = Field(
-        default_factory=dict, description="Where documents come from."
+        default_factory=dict, description="Sources from which documents are received."
     )
     destinations: Annotated[dict[Any, Any], DriverEnds("destination")] = Field(
-        default_factory=dict, description="Where documents go."
+        default_factory=dict, description="Destinations to which documents are sent."
     )
     routes: list[DocumentRoute] = Field(
         default_factory=list,
-        description="Which documents go to which destinations. Default: all of them to every destination.",
+        description="Which documents go to which destinations. Default: every document goes to every "
+        "destination.",
     )
 
 
 def own_maps(node: Node, directory: Path, kinds: Kinds) -> list[Path]:
-    """Return the files of the site's own maps that routes name, also if the section has errors."""
+    """Return the files of the site's custom maps that routes refer to, even if the section has errors."""
     routes = node.items.get("routes") if isinstance(node, Mapping) else None
     names = [
         name.value
@@ -129,43 +129,44 @@ def read_documents(reading: Reading) -> DocumentsSpec | None:
 
 
 def _spec_of(reading: Reading) -> DocumentsSpec | None:
-    host, node, faults = reading.host, reading.node, reading.faults
+    host, node, errors = reading.host, reading.node, reading.faults
     kinds, uplinks = host.kinds, dict(host.topics.uplinks)
     maps = DocumentMaps(host.directory, kinds.maps, host.sources)
-    section, found = validate(DocumentsSection, node, plain(node), reading.place)
-    for fault in found:
-        faults.add(fault)
+    section, validation_errors = validate(DocumentsSection, node, plain(node), reading.place)
+    for error in validation_errors:
+        errors.add(error)
     if section is None or not isinstance(node, Mapping):
         return None
-    sources = _ends(node.items.get("sources"), "source", SourceModel, kinds, faults)
-    destinations = _ends(node.items.get("destinations"), "destination", DestinationModel, kinds, faults)
-    _check_places(node, sources, destinations, faults)
-    sources |= _made_by_uplinks(node, sources, uplinks, faults)
+    sources = _ends(node.items.get("sources"), "source", SourceModel, kinds, errors)
+    destinations = _ends(node.items.get("destinations"), "destination", DestinationModel, kinds, errors)
+    _check_places(node, sources, destinations, errors)
+    sources |= _made_by_uplinks(node, sources, uplinks, errors)
     for number, route in enumerate(section.routes):
         for name in route.sources or ():
             if name not in section.sources and name not in sources:
                 listed = ", ".join(sorted({*map(str, section.sources), *sources})) or "none is defined"
-                place = locate(node, ("routes", number, "from"), node.place)
-                faults.add((place, f"no source '{name}'", f"one of: {listed}"))
-    for fault in _wrong_types(node, sources, kinds):
-        faults.add(fault)
-    destinations |= _uplinks(node, section, uplinks, faults)
+                position = locate(node, ("routes", number, "from"), node.place)
+                errors.add((position, f"no source '{name}'", f"one of: {listed}"))
+    for error in _wrong_types(node, sources, kinds):
+        errors.add(error)
+    destinations |= _uplinks(node, section, uplinks, errors)
     routes = tuple(section.routes)
     if not routes and destinations:
         routes = (DocumentRoute.model_validate({"to": list(destinations)}),)
     if section.patients is not None:
-        routes += _to_patients(node, section.patients, sources, destinations, kinds, faults)
-    for place, unused, expected in _without_route(node, routes, sources, destinations):
-        faults.warn((place, unused, expected))
-    for fault in _wrong_order_places(node, destinations, kinds):
-        faults.add(fault)
+        routes += _to_patients(node, section.patients, sources, destinations, kinds, errors)
+    for position, unused, expected in _without_route(node, routes, sources, destinations):
+        errors.warn((position, unused, expected))
+    for error in _wrong_order_places(node, destinations, kinds):
+        errors.add(error)
     for number, route in enumerate(section.routes):
-        for fault in _wrong_where(node, number, route, sources, kinds):
-            faults.add(fault)
-    taken = {
-        number: one
+        for error in _wrong_where(node, number, route, sources, kinds):
+            errors.add(error)
+    route_maps = {
+        number: document_map
         for number, route in enumerate(section.routes)
-        if route.map is not None and (one := _map(node, number, route, sources, maps, faults)) is not None
+        if route.map is not None
+        and (document_map := _map(node, number, route, sources, maps, errors)) is not None
     }
     return DocumentsSpec(
         keep_ns=section.keep_ns,
@@ -173,7 +174,7 @@ def _spec_of(reading: Reading) -> DocumentsSpec | None:
         sources=sources,
         destinations=destinations,
         routes=routes,
-        maps={one.path.stem: one for one in taken.values()},
+        maps={document_map.path.stem: document_map for document_map in route_maps.values()},
         gateway="" if host.gateway is None else host.gateway.name,
         site=host.topics.names.get("site", ""),
         patients=section.patients,
@@ -188,11 +189,11 @@ def _to_patients(
     sources: dict[str, EndSpec[SourceModel]],
     destinations: dict[str, EndSpec[DestinationModel]],
     kinds: Kinds,
-    faults: Collector,
+    errors: Collector,
 ) -> tuple[DocumentRoute, ...]:
-    """A destination that learns who lies where, and the routes to it."""
-    for fault in _wrong_patients(node, patients, sources, destinations, kinds):
-        faults.add(fault)
+    """Add the internal destination that tracks patient locations, and return the routes to it."""
+    for error in _wrong_patients(node, patients, sources, destinations, kinds):
+        errors.add(error)
     model = DestinationModel.model_validate({"driver": PATIENTS})
     destinations[PATIENTS] = EndSpec(name=PATIENTS, driver=PATIENTS, model=model)
     routes = []
@@ -211,21 +212,21 @@ def _wrong_patients(
     destinations: dict[str, EndSpec[DestinationModel]],
     kinds: Kinds,
 ) -> Iterator[Found]:
-    where = _place(node, "patients", "adt")
+    position = _place(node, "patients", "adt")
     for name in patients.sources:
         if name not in sources:
-            yield where, f"no source '{name}'", choice(name, sources)
+            yield position, f"no source '{name}'", choice(name, sources)
         elif not isinstance(kinds.document_types.get(type_ := sources[name].model.type), TellsAdmissions):
             yield (
-                where,
+                position,
                 f"{name}, whose documents are of type {type_}",
-                "a source of messages about admissions",
+                "a source of admission (ADT) messages",
             )
     if PATIENTS in destinations:
         yield (
             _place(node, "destinations", PATIENTS),
             f"a destination {PATIENTS}",
-            "another name: ADT messages go there",
+            "another name: this one is reserved for ADT messages",
         )
 
 
@@ -233,41 +234,46 @@ def _made_by_uplinks(
     node: Mapping,
     sources: dict[str, EndSpec[SourceModel]],
     uplinks: dict[str, UplinkSpec],
-    faults: Collector,
+    errors: Collector,
 ) -> dict[str, EndSpec[SourceModel]]:
-    """Uplinks whose messages become documents, as sources."""
-    found: dict[str, EndSpec[SourceModel]] = {}
+    """Return a source for each uplink whose incoming messages become documents."""
+    uplink_sources: dict[str, EndSpec[SourceModel]] = {}
     for name, uplink in uplinks.items():
         if type_ := uplink.model.makes_documents:
             if name in sources:
-                place = _place(node, "sources", name)
-                faults.add((place, f"source {name}, while there is an uplink {name}", "another name"))
+                position = _place(node, "sources", name)
+                errors.add(
+                    (position, f"source {name}, which has the same name as uplink {name}", "another name")
+                )
             model = SourceModel.model_validate({"driver": UPLINK, "type": type_})
-            found[name] = EndSpec(name=name, driver=UPLINK, model=model)
-    return found
+            uplink_sources[name] = EndSpec(name=name, driver=UPLINK, model=model)
+    return uplink_sources
 
 
 def _uplinks(
-    node: Mapping, section: DocumentsSection, uplinks: dict[str, UplinkSpec], faults: Collector
+    node: Mapping, section: DocumentsSection, uplinks: dict[str, UplinkSpec], errors: Collector
 ) -> dict[str, EndSpec[DestinationModel]]:
-    """Those that routes name, as destinations; tells of names that are neither."""
-    found: dict[str, EndSpec[DestinationModel]] = {}
-    able = [name for name, one in uplinks.items() if one.model.takes_documents]
+    """Return a destination for each uplink that a route names.
+
+    Report names that are neither destination nor uplink.
+    """
+    destinations: dict[str, EndSpec[DestinationModel]] = {}
+    capable = [name for name, uplink in uplinks.items() if uplink.model.takes_documents]
     for number, route in enumerate(section.routes):
-        place = locate(node, ("routes", number, "to"), node.place)
+        position = locate(node, ("routes", number, "to"), node.place)
         for name in route.to:
             if name in section.destinations:
                 continue
-            if name not in able:
-                listed = ", ".join(sorted([*map(str, section.destinations), *able])) or "none is defined"
-                faults.add((place, f"no destination '{name}'", f"one of: {listed}"))
+            if name not in capable:
+                listed = ", ".join(sorted([*map(str, section.destinations), *capable])) or "none is defined"
+                errors.add((position, f"no destination '{name}'", f"one of: {listed}"))
             elif route.map is None:
-                expected = "map: the topic of the messages stands in a map"
-                faults.add((place, f"the uplink '{name}' without a map", expected))
+                expected = "a `map`, which defines the topic of the messages"
+                errors.add((position, f"the uplink '{name}' without a map", expected))
             else:
                 model = DestinationModel.model_validate({"driver": UPLINK})
-                found[name] = EndSpec(name=name, driver=UPLINK, model=model)
-    return found
+                destinations[name] = EndSpec(name=name, driver=UPLINK, model=model)
+    return destinations
 
 
 def _map(
@@ -276,50 +282,52 @@ def _map(
     route: DocumentRoute,
     sources: dict[str, EndSpec[SourceModel]],
     maps: DocumentMaps,
-    faults: Collector,
+    errors: Collector,
 ) -> DocumentMap | None:
-    """The map that a route names, where documents that it reads can take the route."""
-    place = locate(node, ("routes", number, "map"), node.place)
+    """Load the map that a route names, and check that the route can carry documents of the
+    map's input type.
+    """
+    position = locate(node, ("routes", number, "map"), node.place)
     name = route.map or ""
     if name not in maps.paths:
-        faults.add((place, f"no map '{name}'", choice(name, maps.paths)))
+        errors.add((position, f"no map '{name}'", choice(name, maps.paths)))
         return None
-    found = maps.load(name, faults)
+    document_map = maps.load(name, errors)
     types = _types_of(route, sources)
-    if found is not None and types and found.read.type not in types:
-        expected = f"a source with `type: {found.read.type}`"
+    if document_map is not None and types and document_map.read.type not in types:
+        expected = f"a source with `type: {document_map.read.type}`"
         if readable := [type_ for type_ in types if type_ != ANY_FILE]:
             expected = f"a map for documents of type {one_of(readable)}, or {expected}"
-        faults.add((place, f"'{name}', which reads documents of type {found.read.type}", expected))
-    return found
+        errors.add((position, f"'{name}', which reads documents of type {document_map.read.type}", expected))
+    return document_map
 
 
 def _types_of(route: DocumentRoute, sources: dict[str, EndSpec[SourceModel]]) -> list[str]:
-    """Of the documents that the route may see."""
+    """Return the document types that can take this route."""
     seen = {source.model.type for name, source in sources.items() if name in (route.sources or sources)}
     return [type_ for type_ in sorted(seen) if type_ in (route.type or seen)]
 
 
 def _ends(
-    section: Node | None, what: str, base: type[EndModel], kinds: Kinds, faults: Collector
+    section: Node | None, role: str, base: type[EndModel], kinds: Kinds, errors: Collector
 ) -> dict[str, EndSpec[EndModel]]:
     specs: dict[str, EndSpec[EndModel]] = {}
     if not isinstance(section, Mapping):
         return specs
-    known = {kind: model for kind in kinds.documents if (model := getattr(kinds.documents[kind], what))}
+    models = {kind: model for kind in kinds.documents if (model := getattr(kinds.documents[kind], role))}
     for name, node in section.items.items():
-        place = section.places[name]
+        position = section.places[name]
         if not is_name(name):
-            faults.add((place, f"{shown(name)} as the name of a {what}", NAME_EXPECTED))
+            errors.add((position, f"{shown(name)} as the name of a {role}", NAME_EXPECTED))
             continue
-        kind = kind_of(node, place, "driver", known=known, faults=faults)
+        kind = kind_of(node, position, "driver", known=models, faults=errors)
         if kind is None:
             continue
-        model, found = validate(known[kind], node, plain(node), place)
-        for fault in found:
-            faults.add(fault)
-        if isinstance(model, base) and not found:
-            model = with_files(model, node, place, faults)
+        model, validation_errors = validate(models[kind], node, plain(node), position)
+        for error in validation_errors:
+            errors.add(error)
+        if isinstance(model, base) and not validation_errors:
+            model = with_files(model, node, position, errors)
             files = tuple(map(digest_of_file, model.files()))
             specs[str(name)] = EndSpec(name=str(name), driver=kind, model=model, files=files)
     return specs
@@ -329,18 +337,22 @@ def _check_places(
     node: Mapping,
     sources: dict[str, EndSpec[SourceModel]],
     destinations: dict[str, EndSpec[DestinationModel]],
-    faults: Collector,
+    errors: Collector,
 ) -> None:
     owners: dict[str, str] = {}
     for name, source in sources.items():
-        if (place := source.model.place()) is not None and (first := owners.setdefault(place, name)) != name:
-            where = _place(node, "sources", name)
-            faults.add((where, f"{place}, which source {first} reads", "a place of its own for each source"))
+        if (location := source.model.place()) is not None and (
+            first := owners.setdefault(location, name)
+        ) != name:
+            position = _place(node, "sources", name)
+            errors.add(
+                (position, f"{location}, which source {first} reads", "a separate location for each source")
+            )
     for name, destination in destinations.items():
-        if (place := destination.model.place()) in owners:
-            where = _place(node, "destinations", name)
-            expected = "another place: its documents would come back and go round in circles"
-            faults.add((where, f"{place}, which source {owners[place]} reads", expected))
+        if (location := destination.model.place()) in owners:
+            position = _place(node, "destinations", name)
+            expected = "another location: its documents would be read back in, causing a loop"
+            errors.add((position, f"{location}, which source {owners[location]} reads", expected))
 
 
 def _place(node: Mapping, *path: str) -> FilePosition:
@@ -353,64 +365,81 @@ def _without_route(
     sources: dict[str, EndSpec[SourceModel]],
     destinations: dict[str, EndSpec[DestinationModel]],
 ) -> Iterator[Found]:
-    """What works and is hardly meant."""
+    """Yield warnings for sources and destinations that no route uses."""
     for name, source in sources.items():
         type_ = source.model.type
-        if not any(name in (one.sources or (name,)) and type_ in (one.type or (type_,)) for one in routes):
-            found = f"source {name}, whose documents no route takes"
+        if not any(
+            name in (route.sources or (name,)) and type_ in (route.type or (type_,)) for route in routes
+        ):
+            problem = f"source {name}, whose documents match no route"
             yield (
                 _place(node, "sources", name),
-                found,
-                "a route from it: they are kept, and sent nowhere",
+                problem,
+                "a route from it: its documents are stored but never sent",
             )
     for name in destinations:
-        if not any(name in one.to for one in routes):
-            found = f"destination {name}, where no route leads"
-            yield _place(node, "destinations", name), found, "a route to it"
+        if not any(name in route.to for route in routes):
+            problem = f"destination {name}, which no route uses"
+            yield _place(node, "destinations", name), problem, "a route to it"
 
 
 def _wrong_order_places(
     node: Mapping, destinations: dict[str, EndSpec[DestinationModel]], kinds: Kinds
 ) -> Iterator[Found]:
-    readers = [one for one in kinds.document_types.values() if isinstance(one, TellsOrders)]
+    readers = [
+        document_type
+        for document_type in kinds.document_types.values()
+        if isinstance(document_type, TellsOrders)
+    ]
     for name, destination in destinations.items():
         for keys, path in destination.model.order_places():
             for reader in readers:
                 try:
                     reader.select(path)
                 except ValueError as error:
-                    found, expected = found_and_expected(error)
-                    yield _place(node, "destinations", name, *keys), found, expected or "a place in an order"
+                    problem, expected = found_and_expected(error)
+                    yield (
+                        _place(node, "destinations", name, *keys),
+                        problem,
+                        expected or "a field path in an order",
+                    )
 
 
 def _wrong_types(node: Mapping, sources: dict[str, EndSpec[SourceModel]], kinds: Kinds) -> Iterator[Found]:
-    known = (*kinds.document_types, ANY_FILE)
+    known_types = (*kinds.document_types, ANY_FILE)
     for name, source in sources.items():
-        if source.model.type not in known:
-            where = _place(node, "sources", name, "type")
-            yield where, f"unknown type '{source.model.type}'", choice(source.model.type, known)
+        if source.model.type not in known_types:
+            position = _place(node, "sources", name, "type")
+            yield position, f"unknown type '{source.model.type}'", choice(source.model.type, known_types)
 
 
 def _wrong_where(
     node: Mapping, number: int, route: DocumentRoute, sources: dict[str, EndSpec[SourceModel]], kinds: Kinds
 ) -> Iterator[Found]:
-    """A place must be one in every document that the route may see."""
-    here = ("routes", number)
-    known = (*kinds.document_types, ANY_FILE)
+    """Yield errors in a route's `type` and `where`.
+
+    A field path must be valid for every type that the route can carry.
+    """
+    route_path = ("routes", number)
+    known_types = (*kinds.document_types, ANY_FILE)
     for type_ in route.type or ():
-        if type_ not in known:
-            yield locate(node, (*here, "type"), node.place), f"unknown type '{type_}'", choice(type_, known)
-    types = [type_ for type_ in _types_of(route, sources) if type_ in known]
+        if type_ not in known_types:
+            yield (
+                locate(node, (*route_path, "type"), node.place),
+                f"unknown type '{type_}'",
+                choice(type_, known_types),
+            )
+    types = [type_ for type_ in _types_of(route, sources) if type_ in known_types]
     for path in route.where:
-        place = locate(node, (*here, "where", path), node.place)
+        position = locate(node, (*route_path, "where", path), node.place)
         for type_ in types:
             if type_ == ANY_FILE:
-                named = one_of([one for one in known if one != ANY_FILE])
+                named = one_of([type_name for type_name in known_types if type_name != ANY_FILE])
                 expected = f"`type` at the source, or in this route: {named}"
-                yield place, f"a place in documents of type {ANY_FILE}", expected
+                yield position, f"a field path in documents of type {ANY_FILE}", expected
                 continue
             try:
                 compile_place(kinds.document_types[type_], path)
             except ValueError as error:
-                found, expected = found_and_expected(error)
-                yield place, found, f"{expected or 'a place'}, in documents of type {type_}"
+                problem, expected = found_and_expected(error)
+                yield position, problem, f"{expected or 'a place'}, in documents of type {type_}"

@@ -1,4 +1,4 @@
-"""Documents that pass through: what became of them, and their content for those who have the right."""
+"""`/api/v1/documents`: delivery outcomes of documents, queue actions, and content for authorised users."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from gateway.features.documents.search import DocumentQuery
 
 T = TypeVar("T")
 
-IDS_MAX: Final = 1000  # in one request
+IDS_MAX: Final = 1000  # per request
 PRIVATE: Final = (("Cache-Control", "no-store"),)
 
 Why: TypeAlias = Annotated[str, msgspec.Meta(max_length=WHY_CHARACTERS_MAX)]
@@ -46,46 +46,53 @@ Ids: TypeAlias = Annotated[tuple[str, ...], msgspec.Meta(max_length=IDS_MAX)]
 
 
 class DocumentFilter(msgspec.Struct, frozen=True, kw_only=True):
-    """Which documents. In `type` and `source`, `*` is any text, and `!` in front excludes. Times as `-2h`."""
+    """A filter for documents. In `type` and `source`, `*` matches any text and a leading `!` excludes.
+
+    Times may be relative, such as `-2h`.
+    """
 
     type: list[str] = []
-    source: list[str] = []  # where they came from
+    source: list[str] = []  # source names
     destination: str = msgspec.field(default="", name="for")
     outcome: Literal["", "waiting", "delivered", "refused", "deleted"] = ""  # at any destination, or at `for`
     begin: str = msgspec.field(default="", name="from")
     end: str = msgspec.field(default="", name="to")
-    find: str = ""  # words of the label
-    before: str = ""  # `next` of the page before
+    find: str = ""  # words that the label must contain
+    before: str = ""  # the `next` value of the previous page
     limit: Annotated[int, msgspec.Meta(ge=1, le=500)] = 50
 
 
 class DocumentSearch(DocumentFilter, frozen=True, kw_only=True):
-    """`where` looks into documents, place → text: `{"PID-3": "4711"}`. It is in no address and no log."""
+    """A document filter that also searches content. `where` maps field paths to texts: `{"PID-3": "4711"}`.
+
+    The texts never appear in a URL or a log.
+    """
 
     where: Annotated[dict[str, str], msgspec.Meta(max_length=20)] = {}
 
 
 class QueueAction(msgspec.Struct, frozen=True, kw_only=True):
-    """What to do with the queue of a destination.
+    """An action on a destination's queue.
 
-    `hold` sends nothing there until `release`, which also ends the pause between two attempts. `aside` puts
-    the next document aside. `retry` sends what was refused or put aside again, `replay` any documents: `ids`.
+    `hold` stops delivery until `release`, which also ends the delay before a retry. `aside` dead-letters the
+    next document. `retry` resends rejected or dead-lettered documents. `replay` resends any documents listed
+    in `ids`.
     """
 
     do: Literal["hold", "release", "aside", "retry", "replay"]
     why: Why = ""
-    ids: Ids = ()  # of documents; `retry` without them: all
+    ids: Ids = ()  # document IDs; if empty, `retry` applies to all
 
 
 class DocumentsToGiveUp(msgspec.Struct, frozen=True, kw_only=True):
-    """Which documents. Other destinations still get them."""
+    """The documents to discard for one destination. Other destinations still receive them."""
 
     id: list[str] = []
     all: bool = False
 
 
 class PartOfFile(msgspec.Struct, frozen=True, kw_only=True):
-    """Where to begin."""
+    """The byte offset at which a download starts."""
 
     begin: Annotated[int, msgspec.Meta(ge=0)] = msgspec.field(default=0, name="from")
 
@@ -98,18 +105,18 @@ def routes(ports: Ports) -> tuple[Route, ...]:
 
 
 class DocumentResource:
-    """`/documents`."""
+    """The handlers of the `/documents` routes."""
 
     def __init__(
         self, documents: Callable[[], PassingDocuments | None], history: DocumentHistory, *, clock: Clock
     ) -> None:
-        """`documents()`: the service; None for a site without it."""
+        """`documents()` returns the documents service, or None if the site has none."""
         self._documents: Final = documents
         self._history: Final = history
         self._clock: Final = clock
 
     def routes(self) -> tuple[Route, ...]:
-        """Of documents."""
+        """Return the `/documents` routes."""
         queue, document = "/documents/queues/{destination}", "/documents/{epoch}/{number}"
         return (
             Route(
@@ -117,7 +124,7 @@ class DocumentResource:
                 path="/documents",
                 role=Role.VIEWER,
                 handle=self._list,
-                summary="Documents that came and what became of them, newest first, without content.",
+                summary="List received documents and their outcomes, newest first, without content.",
                 query=DocumentFilter,
                 gives=DocumentPage,
             ),
@@ -127,7 +134,7 @@ class DocumentResource:
                 role=Role.VIEWER,
                 for_displays=True,
                 handle=self._search,
-                summary="The same, also by texts in documents, which needs the right to look at them.",
+                summary="Search documents. Searching their content needs permission to read it.",
                 body=DocumentSearch,
                 gives=DocumentPage,
             ),
@@ -136,7 +143,7 @@ class DocumentResource:
                 path="/documents/queues",
                 role=Role.VIEWER,
                 handle=self._queues,
-                summary="Sources, destinations, and what waits.",
+                summary="Status of document sources, destinations and queues.",
                 gives=DocumentsView,
             ),
             Route(
@@ -144,7 +151,7 @@ class DocumentResource:
                 path=queue,
                 role=Role.OPERATOR,
                 handle=self._change,
-                summary="Hold or release a queue, put its next document aside, or send documents again.",
+                summary="Hold or release a queue, dead-letter its next document, or resend documents.",
                 body=QueueAction,
                 gives=DocumentsDone,
             ),
@@ -153,7 +160,7 @@ class DocumentResource:
                 path=queue,
                 role=Role.ENGINEER,
                 handle=self._forget,
-                summary="Give up what waits for a destination that is not configured any more.",
+                summary="Discard the queue of a destination that is no longer configured.",
                 gives=DocumentsDone,
             ),
             Route(
@@ -161,7 +168,7 @@ class DocumentResource:
                 path=f"{queue}/refused",
                 role=Role.ENGINEER,
                 handle=self._delete,
-                summary="Give up what a destination refused or what was put aside.",
+                summary="Discard a destination's rejected or dead-lettered documents.",
                 query=DocumentsToGiveUp,
                 gives=DocumentsDone,
             ),
@@ -170,7 +177,7 @@ class DocumentResource:
                 path=document,
                 role=Role.VIEWER,
                 handle=self._one,
-                summary="One document, without its content.",
+                summary="Get a document's metadata, without its content.",
                 gives=DocumentView,
             ),
             Route(
@@ -179,7 +186,7 @@ class DocumentResource:
                 role=Role.VIEWER,
                 reads_documents=True,
                 handle=self._content,
-                summary="What is in a document, as named fields or text. The audit says who looked.",
+                summary="Get a document's content as named fields or text. The access is audited.",
                 gives=DocumentContent,
             ),
             Route(
@@ -188,7 +195,7 @@ class DocumentResource:
                 role=Role.VIEWER,
                 reads_documents=True,
                 handle=self._original,
-                summary="The document as it came, byte for byte. The audit says who loaded it.",
+                summary="Download the original document, byte for byte. The access is audited.",
                 query=PartOfFile,
             ),
             *self._history.routes(),
@@ -199,25 +206,27 @@ class DocumentResource:
 
     async def _search(self, request: Request) -> Answer:
         search = request.json(DocumentSearch)
-        return await self._page(request, search, {place: (text,) for place, text in search.where.items()})
+        return await self._page(
+            request, search, {field_path: (text,) for field_path, text in search.where.items()}
+        )
 
     async def _page(
-        self, request: Request, wanted: DocumentFilter, where: dict[str, tuple[str, ...]]
+        self, request: Request, filters: DocumentFilter, field_filters: dict[str, tuple[str, ...]]
     ) -> Answer:
         caller, now_ns = request.caller, self._clock.wall_ns()
         query = DocumentQuery(
-            since_ns=_moment("from", wanted.begin, now_ns) if wanted.begin else 0,
-            until_ns=_moment("to", wanted.end, now_ns) if wanted.end else 1 << 63,
-            types=tuple(wanted.type),
-            sources=tuple(wanted.source),
-            where=where,
-            destination=wanted.destination,
-            state=wanted.outcome or None,
-            words=tuple(wanted.find.split()),
-            before=_id("before", wanted.before) if wanted.before else None,
+            since_ns=_moment("from", filters.begin, now_ns) if filters.begin else 0,
+            until_ns=_moment("to", filters.end, now_ns) if filters.end else 1 << 63,
+            types=tuple(filters.type),
+            sources=tuple(filters.source),
+            where=field_filters,
+            destination=filters.destination,
+            state=filters.outcome or None,
+            words=tuple(filters.find.split()),
+            before=_id("before", filters.before) if filters.before else None,
         )
         page = self._service().page(
-            query, wanted.limit, by=caller.issuer, peer=caller.peer, may_look=caller.reads_documents
+            query, filters.limit, by=caller.issuer, peer=caller.peer, may_look=caller.reads_documents
         )
         return _private(await _done(page))
 
@@ -225,64 +234,68 @@ class DocumentResource:
         query = DocumentQuery(ids=(document_id(request),))
         page = await _done(self._service().page(query, 1, by="", peer="", may_look=False))
         if not page.documents:
-            raise Refused(404, "this document is not there, or not any more")
+            raise Refused(404, "document not found; it may have been deleted")
         return _private(page.documents[0])
 
     async def _queues(self, _request: Request) -> Answer:
         return answer(self._service().status())
 
     async def _change(self, request: Request) -> Answer:
-        wanted = request.json(QueueAction)
-        if wanted.do == "replay" and not wanted.ids:
-            raise Refused(400, "found no document", field="ids", expected="those to send again")
-        if wanted.ids and wanted.do not in {"retry", "replay"}:
-            raise Refused(400, f"{wanted.do} is for the whole queue", field="ids", expected="none")
-        return await self._do(request, wanted.do, ids=wanted.ids, why=wanted.why)
+        action = request.json(QueueAction)
+        if action.do == "replay" and not action.ids:
+            raise Refused(
+                400, "found no document", field="ids", expected="the IDs of the documents to resend"
+            )
+        if action.ids and action.do not in {"retry", "replay"}:
+            raise Refused(400, f"{action.do} applies to the whole queue", field="ids", expected="none")
+        return await self._do(request, action.do, ids=action.ids, why=action.why)
 
     async def _forget(self, request: Request) -> Answer:
         return await self._do(request, "forget")
 
     async def _delete(self, request: Request) -> Answer:
-        wanted = request.fields(DocumentsToGiveUp)
-        if bool(wanted.id) == wanted.all:
+        selection = request.fields(DocumentsToGiveUp)
+        if bool(selection.id) == selection.all:
             raise Refused(400, "found no document", field="id", expected="ids, or all=true")
-        return await self._do(request, "delete", ids=tuple(wanted.id))
+        return await self._do(request, "delete", ids=tuple(selection.id))
 
     async def _do(
         self, request: Request, action: DocumentAction, *, ids: tuple[str, ...] = (), why: str = ""
     ) -> Answer:
         if not why.isprintable():
             raise Refused(400, "found control characters", field="why", expected="one line of text")
-        wanted = DocumentRequest(
+        queue_request = DocumentRequest(
             action=action,
             destination=request.variables["destination"],
             by=request.caller.issuer,
             peer=request.caller.peer,
             why=why,
-            query=DocumentQuery(ids=tuple(_id("ids", one) for one in ids)),
+            query=DocumentQuery(ids=tuple(_id("ids", text) for text in ids)),
         )
-        return answer(await _done(self._service().execute(wanted)))
+        return answer(await _done(self._service().execute(queue_request)))
 
     async def _content(self, request: Request) -> Answer:
-        look = self._service().readable(_look(request), may_look=request.caller.reads_documents)
-        return _private(await _done(look))
+        pending = self._service().readable(_look(request), may_look=request.caller.reads_documents)
+        return _private(await _done(pending))
 
     async def _original(self, request: Request) -> Answer:
-        look = _look(request)
-        begin = request.fields(PartOfFile).begin
-        may_look = request.caller.reads_documents
-        data, size = await _done(self._service().original(look, may_look=may_look, begin=begin))
-        # Its own name may be a patient's, and browsers keep a list of what they loaded.
-        named = f'attachment; filename="document-{id_text(look.id).replace("/", "-")}"'
+        content_request = _look(request)
+        offset = request.fields(PartOfFile).begin
+        may_read = request.caller.reads_documents
+        data, size = await _done(self._service().original(content_request, may_look=may_read, begin=offset))
+        # The original file name may identify a patient, and browsers keep a download history.
+        named = f'attachment; filename="document-{id_text(content_request.id).replace("/", "-")}"'
         headers = [*PRIVATE, ("Content-Disposition", named)]
-        if begin + len(data) < size:
-            headers.append((NEXT, str(begin + len(data))))
+        if offset + len(data) < size:
+            headers.append((NEXT, str(offset + len(data))))
         return Answer(200, data, "application/octet-stream", tuple(headers))
 
     def _service(self) -> PassingDocuments:
         service = self._documents()
         if service is None:
-            raise Refused(404, "this gateway has no documents: see `documents` in its configuration")
+            raise Refused(
+                404, "documents are not configured on this gateway: see `documents` in its configuration"
+            )
         return service
 
 
@@ -292,7 +305,7 @@ def _look(request: Request) -> ContentRequest:
 
 
 def document_id(request: Request) -> Position:
-    """Of the document that the path names."""
+    """Return the ID of the document in the request's path."""
     return _id("id", f"{request.variables['epoch']}/{request.variables['number']}")
 
 
@@ -310,18 +323,18 @@ def _moment(field: str, text: str, now_ns: int) -> int:
         raise Refused(400, f"{field}: {error}", field=field) from None
 
 
-def _private(found: msgspec.Struct) -> Answer:
-    return Answer(200, msgspec.json.encode(found), headers=PRIVATE)
+def _private(body: msgspec.Struct) -> Answer:
+    return Answer(200, msgspec.json.encode(body), headers=PRIVATE)
 
 
 async def _done(work: Awaitable[T]) -> T:
-    """Its result, or the refusal that fits."""
+    """Await `work` and return its result, converting exceptions to HTTP errors."""
     try:
         return await work
     except ValueError as error:
         raise Refused(400, str(error)) from None
     except ContentForbidden as error:
-        raise Refused(403, str(error), expected="the right to look at documents") from None
+        raise Refused(403, str(error), expected="permission to read documents") from None
     except Missing as error:
         raise Refused(404, str(error)) from None
     except StorageError as error:

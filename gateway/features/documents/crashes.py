@@ -1,4 +1,4 @@
-"""Decides when a document on which a destination's driver fails, or the process dies, is set aside."""
+"""Decides when to dead-letter a document that makes a destination's driver fail or kills the process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from gateway.features.documents.fatal_attempts import FatalAttempts
 from gateway.features.documents.records import StoredDocument, id_text
 
 # Limit (Documents): Attempts to send a document on which the destination's driver fails unexpectedly.
-# Beyond: The document is set aside with the reason, and the next one is sent.
+# Beyond: The document is dead-lettered with the reason, and the next one is sent.
 CRASHES_MAX: Final = 3
 
 _HANDLED: Final = (LinkError, RemoteProtocolError, StorageError, OSError, ConfirmationFollows)
@@ -46,7 +46,7 @@ class CrashGuard:
     def send(
         self, stored: StoredDocument, send: Callable[[], Awaitable[str | None]]
     ) -> Awaitable[str | None]:
-        """Call `send` and return its `answer`, unless the document has killed the process too often."""
+        """Call `send` and await it through `answer`, unless the document has killed the process too often."""
         if self._fatal is None or not self._fatal.is_watched(stored.position):
             return self.answer(stored, send())
         return self._send_watched(self._fatal, stored, send)
@@ -63,27 +63,27 @@ class CrashGuard:
             finally:
                 fatal.forget(attempt)
 
-    async def answer(self, stored: StoredDocument, answer: Awaitable[str | None]) -> str | None:
-        """Await a destination's answer.
+    async def answer(self, stored: StoredDocument, response: Awaitable[str | None]) -> str | None:
+        """Await a destination's response.
 
-        An unexpected exception is raised as `LinkError`, so that the document is retried. After
-        `CRASHES_MAX` of them, it is returned as the reason for a refusal.
+        An unexpected exception is raised as `LinkError`, so that the document is retried. After `CRASHES_MAX`
+        of them, its text is returned as the rejection reason.
         """
         try:
             with isolated(*_HANDLED):
-                return await answer
+                return await response
         except TimeoutError:
             raise
-        except OSError as error:  # the network or the disk, not the document; a file name may be a patient's
+        except OSError as error:  # a network or disk error; omit the file name, which may identify a patient
             raise LinkError(error.strerror or type(error).__name__) from None
         except PoisonInput as error:
             self._crashes[stored.position] = crashes = self._crashes.get(stored.position, 0) + 1
-            if crashes < CRASHES_MAX:  # the cause may pass, as a shortage of memory does
+            if crashes < CRASHES_MAX:  # the cause may be temporary, such as low memory
                 raise LinkError(f"document {id_text(stored.id)}: {error}") from None
             return str(error)
 
     def forget(self, stored: StoredDocument) -> None:
-        """Drop the count of a document that is settled."""
+        """Drop the crash count of a document whose delivery has finished."""
         self._crashes.pop(stored.position, None)
         if self._fatal is not None:
             self._fatal.forget((self._queue, stored.position))

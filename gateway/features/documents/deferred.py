@@ -1,4 +1,4 @@
-"""Calls for the owner's thread that wait until there is an owner."""
+"""Buffers callbacks for the owner's thread until that thread is ready to run them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,9 @@ from gateway.disk.writer import Notify
 
 
 class DeferredNotify:
-    """A `Notify` for what is opened on another thread than it is used on."""
+    """A `Notify` that buffers calls until `begin`, for an object that is opened on one thread and used on
+    another.
+    """
 
     def __init__(self, notify: Notify) -> None:
         self._notify = notify
@@ -17,7 +19,7 @@ class DeferredNotify:
         self._lock = threading.Lock()
 
     def __call__(self, call: Callable[[], None]) -> None:
-        """From any thread."""
+        """Schedule `call`, or buffer it if `begin` has not been called yet. Thread-safe."""
         with self._lock:
             if self._waiting is not None:
                 self._waiting.append(call)
@@ -25,7 +27,7 @@ class DeferredNotify:
         self._notify(call)
 
     def begin(self) -> None:
-        """It is open: whatever waits is called soon, and the rest as it comes."""
+        """Schedule the buffered calls and stop buffering."""
         with self._lock:
             calls, self._waiting = self._waiting or [], None
         for call in calls:

@@ -1,4 +1,4 @@
-"""Which records `forget` discarded. The journal cannot tell them from delivered ones after a restart."""
+"""Remembers which records `forget` discarded, since after a restart the journal treats them as delivered."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ class DiscardedQueues:
         self._ranges = dict(read_held(self._path, self._filesystem))
         for name, text in self._ranges.items():
             try:
-                for one in text.split(","):
-                    after, last = map(id_of, one.split())
+                for range_text in text.split(","):
+                    after, last = map(id_of, range_text.split())
                     self._apply(name, after, last)
             except ValueError as error:
-                raise StorageError(f"{self._path}: is damaged") from error
+                raise StorageError(f"{self._path}: file is damaged") from error
 
     def add(self, name: str, *, after: Position, last: Position) -> Callable[[], None]:
-        """Note a discarded queue, and return the blocking function that saves the file."""
+        """Record a discarded queue, and return the blocking function that saves the file."""
         self._apply(name, after, last)
         earlier = self._ranges[name].split(",") if name in self._ranges else []
         self._ranges[name] = ",".join([*earlier, f"{id_text(after)} {id_text(last)}"][-RANGES_MAX:])

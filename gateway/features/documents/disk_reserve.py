@@ -1,7 +1,7 @@
-"""Disk space that is set aside for the audit.
+"""Disk space that is reserved for the audit log.
 
-A delivery counts only once it is in the audit. If waiting documents have filled the disk, only deliveries can
-free it again, so the audit needs space of its own.
+A delivery is complete only once it is in the audit log. If waiting documents have filled the disk, only
+deliveries can free space, so the audit log needs its own reserve.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final
 
 from gateway.disk.filesystem import NO_ROOM, File, FileSystem
 
-RESERVE_BYTES: Final = 4 << 20  # about 40,000 deliveries, which empty a file of the journal
+RESERVE_BYTES: Final = 4 << 20  # about 40,000 deliveries, enough to free one journal file
 BLOCK_BYTES: Final = 4096
 
 
@@ -25,7 +25,10 @@ class DiskReserve:
         self._is_complete = False
 
     def refill(self) -> None:
-        """Restore the full size if the disk has room to spare. Does no I/O if it is complete."""
+        """Restore the reserve's full size if the disk has enough free space.
+
+        Does no I/O if it is already full size.
+        """
         if self._is_complete or self._filesystem.free_bytes(self._path.parent) < 2 * RESERVE_BYTES:
             return
         try:
@@ -39,7 +42,10 @@ class DiskReserve:
             self._is_complete = True
 
     def release(self, size_bytes: int) -> bool:
-        """Free only the blocks for one write: other writers would take more. False if none is left."""
+        """Free just enough blocks for one write, since other writers would use any extra space.
+
+        Return False if the reserve was already empty.
+        """
         self._is_complete = False
         with closing(self._open()) as file:
             size = file.size()

@@ -1,4 +1,4 @@
-"""Documents on a disk that anybody can read who takes it along: a warning of `gateway check`."""
+"""The `gateway check` warning about documents that are stored on an unencrypted disk."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from gateway.disk.state_directory import journal_home
 
 
 def unencrypted_documents(site: Site, state: Path) -> Iterator[Problem]:
-    """Where documents and patients will be."""
+    """Yield a warning if documents or patient data would be stored on an unencrypted device."""
     documents = site.section(DocumentsSpec)
     if documents is None:
         return
-    homes = [journal_home(state, site.journal.directory), *([state] if documents.patients else [])]
-    for place in dict.fromkeys(homes):
-        if device := unencrypted_device(place):
-            found = f"documents in {place.absolute()} on {device}, which Linux does not encrypt"
-            yield Problem(("documents",), found, "an encrypted disk (LUKS), if they have patients' data")
+    directories = [journal_home(state, site.journal.directory), *([state] if documents.patients else [])]
+    for directory in dict.fromkeys(directories):
+        if device := unencrypted_device(directory):
+            problem = f"documents in {directory.absolute()} on {device}, which Linux does not encrypt"
+            yield Problem(("documents",), problem, "an encrypted disk (LUKS), if they contain patient data")
             return

@@ -1,4 +1,4 @@
-"""A source of documents at work, and a destination."""
+"""Runtime wrappers around the drivers of document sources and destinations."""
 
 from __future__ import annotations
 
@@ -38,16 +38,16 @@ from gateway.features.documents.translation import Translation
 from gateway.pipeline.plan.plugins import destination_of, source_of
 
 Publish: TypeAlias = Callable[[str, bytes, bytes], Awaitable[str | None]]
-"""(uplink, topic, payload) → as `UplinkMessages.publish`"""
+"""A function that takes (uplink, topic, payload) and returns the result of `UplinkMessages.publish`."""
 ALWAYS_NS: Final = 1 << 62
 NO_FIELDS: Final[Mapping[str, str]] = MappingProxyType({})
 NO_MAPS: Final = frozenset[str]()
-BRIEF_BYTES_MAX: Final = 20_000  # a larger one is parsed on a thread
-SIZE_CHECK_BYTES: Final = 200_000  # a smaller document cannot exceed a limit of maps
+BRIEF_BYTES_MAX: Final = 20_000  # a larger document is parsed in a worker thread
+SIZE_CHECK_BYTES: Final = 200_000  # a smaller document cannot exceed the limits of maps
 
 
 class RunningSource:
-    """One source, and the place where its documents are taken."""
+    """A running source: its driver, and the intake through which the driver submits documents."""
 
     def __init__(
         self,
@@ -68,26 +68,26 @@ class RunningSource:
         self._refused = 0
         self._service: Final = service
         self._thread: Final = PatientThread("documents-in")
-        self._reader: Final = reader  # of today's routes
+        self._reader: Final = reader  # returns the field reader for the current routes
         self._files: Final = FileSplitter(service, self._thread, self._looked_into)
 
     @property
     def accepted(self) -> int:
-        """Documents that were stored since the start."""
+        """The number of documents stored since the start."""
         return self._accepted + self._files.stored
 
     @property
     def refused(self) -> int:
-        """Documents that were not accepted since the start, and never will be."""
+        """The number of documents permanently rejected since the start."""
         transport = self.transport
         return self._refused + (transport.refused if isinstance(transport, RefusingSource) else 0)
 
     async def run(self) -> None:
-        """As `DocumentSource.run`."""
+        """Run the source's driver. See `DocumentSource.run`."""
         await self.transport.run(self)
 
     def close(self) -> None:
-        """Once `run` has ended."""
+        """Close the driver and the worker thread. Call this after `run` has ended."""
         self.transport.close()
         self._thread.close()
 
@@ -102,27 +102,29 @@ class RunningSource:
         label: str = "",
         not_to: Collection[str] = (),
     ) -> None:
-        """As `DocumentIntake.accept`. `not_to`: destinations to leave out."""
-        whole = await self._service.receive(self.spec.model.type, chunks, thread=self._thread)
+        """Implement `DocumentIntake.accept`. The document is not routed to the destinations in `not_to`."""
+        document = await self._service.receive(self.spec.model.type, chunks, thread=self._thread)
         origin = Origin(self.spec.name, sender, file_name, ALWAYS_NS if is_repetition_possible else 0, not_to)
         try:
             with isolated(ValueError, StorageError, OSError):
-                if may_be_several and await self._files.accept(whole, self._reader().kind, origin):
+                if may_be_several and await self._files.accept(document, self._reader().kind, origin):
                     return
                 title, fields, unfit = (
                     (shown_label(label), NO_FIELDS, NO_MAPS)
                     if not may_be_several and self._is_known(label)
-                    else await self._look(whole)
+                    else await self._look(document)
                 )
-                await self._service.accept(whole, fields=fields, label=title, unfit=unfit, **origin._asdict())
+                await self._service.accept(
+                    document, fields=fields, label=title, unfit=unfit, **origin._asdict()
+                )
         except ValueError:
             self._refused += 1
-            self._service.opened()[0].discard(whole)
+            self._service.opened()[0].discard(document)
             raise
         self._accepted += 1
 
     async def resend(self, data: bytes, *, sender: str) -> None:
-        """As `ResendingIntake.resend`."""
+        """Implement `ResendingIntake.resend`: accept the document again if a destination is missing it."""
         store, _ = self._service.opened()
         digest = (await self._thread.run(partial(Document.of, self.spec.model.type, data))).digest
         configured = (name for name, queue in store.queues.items() if queue.is_configured)
@@ -132,7 +134,7 @@ class RunningSource:
     async def accept_acknowledgement(
         self, data: bytes, *, sender: str, is_repetition_possible: bool, label: str
     ) -> bool:
-        """As `AcknowledgementIntake.accept_acknowledgement`."""
+        """Implement `AcknowledgementIntake.accept_acknowledgement`."""
         with isolated(ValueError):
             origins = apply_acknowledgement(self._destinations(), data, sender=sender)
         await self.accept(
@@ -143,12 +145,12 @@ class RunningSource:
     def accept_short(
         self, data: bytes, *, sender: str, label: str, then: Callable[[StorageError | None], None]
     ) -> bool:
-        """As `DocumentIntake.accept_short`."""
+        """Implement `DocumentIntake.accept_short`, the fast path for small documents."""
         service = self._service
         if len(data) > BRIEF_BYTES_MAX or not service.has_room:
             return False
 
-        def settle(error: StorageError | None) -> None:
+        def on_stored(error: StorageError | None) -> None:
             self._accepted += error is None
             then(error)
 
@@ -167,46 +169,48 @@ class RunningSource:
                 sender=sender,
                 repeated_within_ns=ALWAYS_NS,
                 unfit=unfit,
-                then=settle,
+                then=on_stored,
             )
-        except Exception:  # noqa: BLE001 - `accept` meets the same exception, and reports it
+        except Exception:  # noqa: BLE001 - `accept` hits the same exception and reports it
             return False
         return True
 
     def archived(self, *, after: str) -> Iterator[ArchivedDocument]:
-        """As `DocumentArchive.archived`."""
+        """Implement `DocumentArchive.archived`: yield the stored documents of this source's type."""
         start = id_of(after) if after else (0, 0)
         for stored in self._service.documents(after=start):
             if stored.document.type == self.spec.model.type and stored.origin is None:
                 yield ArchivedDocument(id=id_text(stored.position), fields=stored.fields)
 
     def content(self, document: str, *, by: str = "") -> Iterator[bytes]:
-        """As `DocumentArchive.content`."""
+        """Implement `DocumentArchive.content`: audit the access and return the document's chunks."""
         epoch, number = id_of(document)
-        found = next(self._service.documents(after=(epoch, number - 1)), None)
-        if found is None or found.position != (epoch, number):
-            raise StorageError(f"document {document} is not there any more")
+        stored = next(self._service.documents(after=(epoch, number - 1)), None)
+        if stored is None or stored.position != (epoch, number):
+            raise StorageError(f"document {document} no longer exists")
         store, _ = self._service.opened()
-        self._service.trail.read(found.position, source=self.spec.name, by=by)
-        return store.spool.chunks(found.document)
+        self._service.trail.read(stored.position, source=self.spec.name, by=by)
+        return store.spool.chunks(stored.document)
 
-    def searched(self, places: Sequence[str], *, by: str) -> None:
-        """As `DocumentArchive.searched`."""
-        self._service.trail.searched(places, source=self.spec.name, by=by)
+    def searched(self, field_paths: Sequence[str], *, by: str) -> None:
+        """Implement `DocumentArchive.searched`: record a search in the audit log."""
+        self._service.trail.searched(field_paths, source=self.spec.name, by=by)
 
     async def accessed(
-        self, did: str, *, by: str, resources: Sequence[str] = (), places: Sequence[str] = ()
+        self, action: str, *, by: str, resources: Sequence[str] = (), places: Sequence[str] = ()
     ) -> None:
-        """As `AccessAudit.accessed`."""
+        """Implement `AccessAudit.accessed`: record an access in the audit log."""
         trail = self._service.trail
-        await trail.accessed(did, source=self.spec.name, by=by, resources=resources, places=places)
+        await trail.accessed(action, source=self.spec.name, by=by, resources=resources, places=places)
 
-    def _load(self, document: Document, most: int = 0) -> bytes:
+    def _load(self, document: Document, max_bytes: int = 0) -> bytes:
         store, _ = self._service.opened()
-        return store.spool.read(document, most)
+        return store.spool.read(document, max_bytes)
 
     def _is_known(self, label: str) -> bool:
-        """Whether nobody asks for more than a source said."""
+        """Return whether parsing can be skipped: the source supplied a label, and no route or map needs
+        fields.
+        """
         return bool(label) and not self._translations and not self._reader().paths
 
     async def _look(self, document: Document) -> tuple[str, Mapping[str, str], frozenset[str]]:
@@ -216,54 +220,58 @@ class RunningSource:
         return self._looked_into(document)
 
     def _looked_into(self, document: Document) -> tuple[str, Mapping[str, str], frozenset[str]]:
-        """Its label, what routes ask of it, and the maps that are for other documents."""
+        """Return a document's label, the fields that routes need, and the names of the maps that do not apply
+        to it.
+        """
         load = partial(self._load, document)
         label, fields = self._reader().read(document, load)
         unfit = self._translations.unfit(document, load)
         if document.size_bytes > SIZE_CHECK_BYTES and self._translations:
             routed = self._service.routed(document.type, fields, source=self.spec.name, unfit=unfit)
             self._translations.check_size(
-                document, load, [name for one in routed.values() for name in one.maps]
+                document, load, [name for translation in routed.values() for name in translation.maps]
             )
         return label, fields, unfit
 
 
 class UplinkSource:
-    """Implements `DocumentSource`: an uplink brings its messages itself, see `Documents.intake_of`."""
+    """A `DocumentSource` that does nothing: the uplink submits its messages itself, see
+    `Documents.intake_of`.
+    """
 
     trouble: Final = ""
 
-    async def run(self, intake: DocumentIntake) -> None:  # noqa: ARG002 - as above
-        """Nothing has to be done."""
+    async def run(self, intake: DocumentIntake) -> None:  # noqa: ARG002 - required by the protocol
+        """Wait until cancelled."""
         await asyncio.Event().wait()
 
     def close(self) -> None:
-        """The uplink goes on."""
+        """Do nothing: the uplink keeps running."""
 
 
 class UplinkDestination:
-    """Implements `DocumentDestination`: what maps write are messages of an uplink."""
+    """A `DocumentDestination` that publishes the output of maps through an uplink."""
 
     def __init__(self, name: str, publish: Publish) -> None:
         self._name: Final = name
         self._publish: Final = publish
 
     async def send(self, document: OutgoingDocument) -> str | None:
-        """As `DocumentDestination.send`."""
+        """Publish the document through the uplink. See `DocumentDestination.send`."""
         return await self._publish(self._name, document.topic, b"".join(document.chunks()))
 
     def close(self) -> None:
-        """The uplink goes on."""
+        """Do nothing: the uplink keeps running."""
 
 
 class AdmissionsDestination:
-    """Implements `DocumentDestination`: the gateway learns from ADT messages who lies where."""
+    """A `DocumentDestination` that updates patient locations from ADT messages."""
 
-    def __init__(self, take: Callable[[bytes], Awaitable[None]]) -> None:
-        self._take: Final = take
+    def __init__(self, admit: Callable[[bytes], Awaitable[None]]) -> None:
+        self._take: Final = admit
 
     async def send(self, document: OutgoingDocument) -> str | None:
-        """As `DocumentDestination.send`."""
+        """Apply an ADT message. See `DocumentDestination.send`."""
         try:
             await self._take(b"".join(document.chunks()))
         except ValueError as error:
@@ -273,11 +281,11 @@ class AdmissionsDestination:
         return None
 
     def close(self) -> None:
-        """What it learned stays."""
+        """Do nothing: the patient locations are kept."""
 
 
 class RunningDestination:
-    """One destination."""
+    """A running destination: its driver, and the delivery of its queue."""
 
     def __init__(
         self,
@@ -287,9 +295,9 @@ class RunningDestination:
         publish: Publish,
         admit: Callable[[bytes], Awaitable[None]],
     ) -> None:
-        """`publish`: through an uplink, where the destination is one. `admit`: takes an ADT message."""
+        """`publish` is used if the destination is an uplink. `admit` processes an ADT message."""
         self._translations: Final = translations
-        self._partial: dict[Position, PartialDelivery] = {}  # of documents under way
+        self._partial: dict[Position, PartialDelivery] = {}  # progress of the documents in flight
         self.spec: Final = spec
         self.transport: Final[DocumentDestination] = (
             UplinkDestination(spec.name, publish)
@@ -318,8 +326,8 @@ class RunningDestination:
             if translation is None:
                 return await transport.order_keys(self._outgoing(delivery))
             parts = (await self._translated(delivery, translation)).unsent
-            return frozenset().union(*[await transport.order_keys(one) for one in parts])
-        except (ValueError, StorageError):  # `_send` fails in the same way, and the document is set aside
+            return frozenset().union(*[await transport.order_keys(part) for part in parts])
+        except (ValueError, StorageError):  # `_send` fails in the same way, and the document is dead-lettered
             return frozenset()
 
     async def _send(self, delivery: Delivery) -> str | None:
@@ -327,10 +335,10 @@ class RunningDestination:
         if translation is None:
             return await self.transport.send(self._outgoing(delivery))
         try:
-            found = await self._translated(delivery, translation)
+            partial_delivery = await self._translated(delivery, translation)
         except ValueError as error:
             return str(error)
-        return await found.send(self.transport)
+        return await partial_delivery.send(self.transport)
 
     def _outgoing(self, delivery: Delivery) -> OutgoingDocument:
         stored, store = delivery.stored, self._service.opened()[0]
@@ -346,33 +354,42 @@ class RunningDestination:
         )
 
     async def _translated(self, delivery: Delivery, translation: Translation) -> PartialDelivery:
-        """Raises `ValueError` if a map refuses the document."""
+        """Return the delivery of a document's mapped parts.
+
+        Raises `ValueError` if a map rejects the document.
+        """
         stored, store = delivery.stored, self._service.opened()[0]
-        found = self._partial.get(stored.position)
-        if found is None:
+        partial_delivery = self._partial.get(stored.position)
+        if partial_delivery is None:
             chunks = partial(store.spool.chunks, stored.document)
             parts = await self._translations.written(
                 stored, translation, chunks, needs_topic=self.spec.driver == UPLINK
             )
-            found = PartialDelivery(parts, may_be_repeated=_may_be_there(delivery))
-            under_way = {position: one for position, one in self._partial.items() if not one.is_tried}
-            self._partial = {**under_way, stored.position: found}
-        return found
+            partial_delivery = PartialDelivery(parts, may_be_repeated=_may_be_there(delivery))
+            in_flight = {position: other for position, other in self._partial.items() if not other.is_tried}
+            self._partial = {**in_flight, stored.position: partial_delivery}
+        return partial_delivery
 
     def refusals(self, document: str) -> Iterator[DocumentRefusal]:
-        """What the other system said of a document, for who may look at it. Blocks."""
+        """Yield the responses with which the remote system rejected a document. Blocks.
+
+        Show them only to users who may read document content.
+        """
         transport: object = self.transport
         if isinstance(transport, KeepsRefusals):
-            with suppress(OSError):  # the reason is in the lists all the same
+            with suppress(OSError):  # the document lists still show the reason
                 for text in transport.refusals(document):
                     yield DocumentRefusal(destination=self.spec.name, text=text)
 
     def _left(self, stored: StoredDocument) -> tuple[int, ...]:
-        found = self._partial.get(stored.position)
-        return () if found is None else found.left
+        partial_delivery = self._partial.get(stored.position)
+        return () if partial_delivery is None else partial_delivery.left
 
 
 def _may_be_there(delivery: Delivery) -> bool:
-    """Also where somebody has it sent again, whatever became of it."""
+    """Return whether the destination may already have the document.
+
+    This is always true for a resent document, whatever its earlier outcome.
+    """
     stored = delivery.stored
     return delivery.may_be_repeated or stored.origin is not None or stored.note == TAKEN_OVER

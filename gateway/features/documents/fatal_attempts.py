@@ -28,8 +28,8 @@ from gateway.disk.record import Position
 _log = logging.getLogger("gateway.documents")
 
 FILE_NAME: Final = "attempts"
-# Limit (Documents): Restarts in a row after which the process is killed while it processes the same document.
-# Beyond: The document is set aside with the reason, and the next one is sent.
+# Limit (Documents): Consecutive times that the process is killed while it processes the same document.
+# Beyond: The document is dead-lettered with the reason, and the next one is sent.
 KILLS_MAX: Final = 3
 
 Attempt: TypeAlias = tuple[str, Position]
@@ -40,7 +40,7 @@ class _Record(msgspec.Struct, frozen=True):
     """The first line of the file."""
 
     boot_id: str
-    kills: list[tuple[Attempt, int]]  # what the counts are if the process is killed now
+    kills: list[tuple[Attempt, int]]  # the kill counts that apply if the process is killed now
 
 
 class FatalAttempts:
@@ -57,7 +57,7 @@ class FatalAttempts:
         self._has_warned = False
 
     def open(self, epoch: int) -> None:
-        """Read what the last run left. `epoch` is the journal's epoch for this run."""
+        """Read the kill counts that the last run left. `epoch` is the journal's epoch for this run."""
         try:
             # A file that is missing or torn means a clean stop or a power cut.
             with suppress(FileNotFoundError, msgspec.DecodeError, UnicodeDecodeError):
@@ -85,15 +85,15 @@ class FatalAttempts:
         if self._kills.get(attempt, 0) < KILLS_MAX:
             return ""
         return (
-            f"the gateway was killed {KILLS_MAX} times in a row while it processed this document, "
-            "possibly for lack of memory"
+            f"the gateway was killed {KILLS_MAX} times in a row while processing this document, possibly "
+            "because it ran out of memory"
         )
 
     @asynccontextmanager
     async def watch(self, attempt: Attempt) -> AsyncIterator[None]:
         """Count a kill against the document if the process ends inside this block."""
-        turn: AbstractAsyncContextManager[None] = self._turn if attempt in self._kills else nullcontext()
-        async with turn:
+        exclusive: AbstractAsyncContextManager[None] = self._turn if attempt in self._kills else nullcontext()
+        async with exclusive:
             self._running.add(attempt)
             try:
                 await self._worker.run(partial(self._write, self._line()))
@@ -103,7 +103,7 @@ class FatalAttempts:
                 self._save()
 
     def forget(self, attempt: Attempt) -> None:
-        """Drop the count of a document that the process has survived, or that is settled."""
+        """Drop the kill count of a document that the process has survived, or whose delivery has finished."""
         if self._kills.pop(attempt, 0):
             self._save()
 
@@ -130,6 +130,6 @@ class FatalAttempts:
         if not self._has_warned:
             self._has_warned = True
             _log.warning(
-                "a document that kills the process cannot be detected",
+                "cannot track documents that kill the process",
                 extra={"file": str(self._path), "reason": str(error)},
             )

@@ -1,4 +1,4 @@
-"""The parts of the documents feature. See `gateway.core.feature`."""
+"""Declaration of the documents feature. See `gateway.core.feature`."""
 
 from __future__ import annotations
 

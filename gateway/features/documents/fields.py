@@ -1,4 +1,6 @@
-"""What of a document routes and people ask for: text at places of it, as its driver calls them."""
+"""Extracts a document's label and the fields that routes and searches need, using its
+driver's field paths.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +22,10 @@ LABEL_CHARACTERS_MAX: Final = 120
 
 
 class FieldReader:
-    """For documents of one type."""
+    """Reads the label and selected fields from documents of one type."""
 
     def __init__(self, kind: DocumentKind | None, paths: Iterable[str]) -> None:
-        """`kind`: None where nobody knows what is in them. Raises `ValueError` for what is no place."""
+        """`kind` is None for a type that cannot be parsed. Raises `ValueError` for an invalid field path."""
         self.paths: Final = tuple(paths)
         self.kind: Final = kind
         self._head_bytes: Final = _head_bytes(kind)
@@ -32,19 +34,20 @@ class FieldReader:
         )
 
     def read(self, document: Document, load: Callable[[int], bytes]) -> tuple[str, Mapping[str, str]]:
-        """(label, place → text there). `load(most)`: its bytes; the first `most` of them where that is not 0.
+        """Return (label, field path → text). Blocks if the document is in the spool.
 
-        It blocks where they are in the spool.
-
-        Raises `ValueError`, for people, where there are places and it cannot be read.
+        `load(n)` returns the first n bytes of the document, or all of them if n is 0. Raises `ValueError`
+        with a user-facing message if fields are required and the document cannot be parsed.
         """
         if self.kind is None:
             return "", {}
         is_long = document.size_bytes > DOCUMENT_BYTES_MAX and not self._head_bytes
         if is_long and not (self.paths and isinstance(self.kind, AttachingKind)):
             if self.paths:
-                found = f"{document.size_bytes} bytes"
-                raise ValueError(f"found {found}, expected {DOCUMENT_BYTES_MAX} at most to look into it")
+                size_text = f"{document.size_bytes} bytes"
+                raise ValueError(
+                    f"found {size_text}, expected at most {DOCUMENT_BYTES_MAX} for its fields to be read"
+                )
             return "", {}
         try:
             with isolated(ValueError, StorageError, OSError):
@@ -57,7 +60,7 @@ class FieldReader:
         except ValueError:
             if self.paths:
                 raise
-            return "", {}  # what it says decides nothing
+            return "", {}  # no field is required, so a parse error does not matter
         return label, {path: text for path, text in found_texts.items() if text is not None}
 
 
@@ -66,7 +69,7 @@ def _head_bytes(kind: object) -> int:
 
 
 def shown_label(title: str) -> str:
-    """Not too long, and without control characters."""
+    """Return `title` without control characters, truncated to the maximum label length."""
     if not title.isprintable():
         title = "".join(letter for letter in title if letter.isprintable())
     return title[:LABEL_CHARACTERS_MAX]

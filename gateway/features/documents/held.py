@@ -1,4 +1,4 @@
-"""Which queues hand out nothing, and why: a small file beside the log."""
+"""The small file next to the journal that lists the held queues and the reasons."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from gateway.disk.whole import WholeFile
 
 
 def read_held(path: Path, filesystem: FileSystem) -> dict[str, str]:
-    """Queue → reason. Blocking. Raises `StorageError` where that cannot be read."""
+    """Return the hold reason by queue name. Blocks. Raises `StorageError` if the file cannot be read."""
     data = WholeFile(filesystem, path).read()
     try:
         return {} if data is None else msgspec.json.decode(data, type=dict[str, str])
@@ -21,6 +21,6 @@ def read_held(path: Path, filesystem: FileSystem) -> dict[str, str]:
         raise StorageError(f"{path}: {error}") from error
 
 
-def write_held(path: Path, filesystem: FileSystem, held: Mapping[str, str]) -> None:
-    """Blocking. Raises `StorageError`."""
-    WholeFile(filesystem, path).write(msgspec.json.encode(dict(held)))
+def write_held(path: Path, filesystem: FileSystem, reasons: Mapping[str, str]) -> None:
+    """Write the hold reasons by queue name. Blocks. Raises `StorageError`."""
+    WholeFile(filesystem, path).write(msgspec.json.encode(dict(reasons)))

@@ -1,4 +1,4 @@
-"""What happened to one document, from the audit: who sent it, who has it, who looked at it."""
+"""The history of one document from the audit log: its sender, its deliveries and who read it."""
 
 from __future__ import annotations
 
@@ -17,44 +17,44 @@ from gateway.disk.audit.reading import newest_contents
 
 LINES_MAX: Final = 1000
 _SERIES: Final = ("traffic", "documents")
-_BEGIN: Final = b'"did":"received"'  # nothing about a document is older
+_BEGIN: Final = b'"did":"received"'  # a document's first audit record, where the search can stop
 
 
 class DocumentEvent(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One thing that happened."""
+    """One event in a document's history."""
 
     time: str
-    did: str  # received, delivered, refused, read, show, replay …
-    by: str = ""  # a person, or the address of a system
-    peer: str = ""  # the address of a browser or program
-    place: str = ""  # source or destination
-    outcome: str = ""  # of what people asked for: asked, done, failed
+    did: str  # the action: received, delivered, refused, read, show, replay …
+    by: str = ""  # a user, or the address of a remote system
+    peer: str = ""  # the client's address
+    place: str = ""  # name of the source or destination
+    outcome: str = ""  # for user requests: asked, done or failed
     reason: str = ""
 
 
 class DocumentEvents(msgspec.Struct, frozen=True, kw_only=True):
-    """Oldest first."""
+    """A document's events, oldest first."""
 
     events: tuple[DocumentEvent, ...]
 
 
 class DocumentHistory:
-    """`/documents/{epoch}/{number}/history`."""
+    """The handler of `/documents/{epoch}/{number}/history`."""
 
     def __init__(self, state: Path, worker: Worker) -> None:
-        """`worker`: the thread that reads files."""
+        """`worker` is the thread that reads the audit files."""
         self._directory: Final = state / "audit"
         self._worker: Final = worker
 
     def routes(self) -> tuple[Route, ...]:
-        """Of it."""
+        """Return the history route."""
         return (
             Route(
                 method="GET",
                 path="/documents/{epoch}/{number}/history",
                 role=Role.ENGINEER,
                 handle=self._show,
-                summary="What happened to a document: from where it came, who has it, who looked at it.",
+                summary="Get a document's history: its sender, its deliveries and who read it.",
                 gives=DocumentEvents,
             ),
         )
@@ -62,37 +62,41 @@ class DocumentHistory:
     async def _show(self, request: Request) -> Answer:
         identity = f"{request.variables['epoch']}/{request.variables['number']}"
         if not re.fullmatch(r"\d{1,20}/\d{1,20}", identity, re.ASCII):
-            raise Refused(400, "found no id of a document", field="id", expected="1766512345/41")
+            raise Refused(400, "invalid document ID", field="id", expected="1766512345/41")
         return answer(DocumentEvents(events=await self._worker.run(lambda: self.find(identity))))
 
     def find(self, identity: str) -> tuple[DocumentEvent, ...]:
-        """The newest thousand. Blocks."""
-        found = [event for series in _SERIES for event in self._events(series, identity)]
-        return tuple(sorted(found, key=lambda event: event.time)[-LINES_MAX:])
+        """Return a document's newest `LINES_MAX` events, oldest first. Blocks."""
+        events = [event for series in _SERIES for event in self._events(series, identity)]
+        return tuple(sorted(events, key=lambda event: event.time)[-LINES_MAX:])
 
     def _events(self, series: str, identity: str) -> Iterator[DocumentEvent]:
-        """Files, newest first, are searched as a whole: most of them have nothing about it."""
-        wanted = f'"{identity}"'.encode()
+        """Yield a document's events from one audit series, newest file first.
+
+        Each file is searched as a whole before it is split into lines, because most do not mention the
+        document.
+        """
+        needle = f'"{identity}"'.encode()
         for data in newest_contents(self._directory, series):
-            if wanted not in data:
+            if needle not in data:
                 continue
-            lines = [line for line in data.split(b"\n") if wanted in line]
+            lines = [line for line in data.split(b"\n") if needle in line]
             for line in lines:
                 try:
                     yield _event(msgspec.json.decode(line))
-                except msgspec.MsgspecError:  # torn by a power cut
+                except msgspec.MsgspecError:  # a line truncated by a power cut
                     continue
             if any(_BEGIN in line for line in lines):
                 return
 
 
-def _event(said: dict[str, Any]) -> DocumentEvent:
+def _event(record: dict[str, Any]) -> DocumentEvent:
     return DocumentEvent(
-        time=str(said.get("time", "")),
-        did=str(said.get("did", "")),
-        by=str(said.get("by") or said.get("sender") or "").removeprefix("user:"),
-        peer=str(said.get("peer", "")),
-        place=str(said.get("destination") or said.get("source") or ""),
-        outcome=str(said.get("outcome", "")),
-        reason=str(said.get("reason") or said.get("why") or ""),
+        time=str(record.get("time", "")),
+        did=str(record.get("did", "")),
+        by=str(record.get("by") or record.get("sender") or "").removeprefix("user:"),
+        peer=str(record.get("peer", "")),
+        place=str(record.get("destination") or record.get("source") or ""),
+        outcome=str(record.get("outcome", "")),
+        reason=str(record.get("reason") or record.get("why") or ""),
     )

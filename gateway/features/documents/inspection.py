@@ -1,4 +1,4 @@
-"""Looks at the documents of a journal without taking part, and without their contents."""
+"""Read-only inspection of the documents in a journal, without reading their content."""
 
 from __future__ import annotations
 
@@ -20,39 +20,42 @@ from gateway.pipeline.journal.inspection import LaneView, look
 
 
 class QueueView(msgspec.Struct):
-    """One destination's."""
+    """The state of one destination's queue."""
 
     name: str
     waiting: int = 0
     waiting_bytes: int = 0
-    lost: int = 0  # were on disk, and are gone
-    held: str | None = None  # why
+    lost: int = 0  # stored documents that are now missing
+    held: str | None = None  # the hold reason, or None if the queue is not held
 
 
 class DocumentsView:
-    """As they were when it was looked at."""
+    """A snapshot of a journal's documents at the time of the inspection."""
 
     def __init__(self, journal: Path, filesystem: FileSystem, lane: LaneView) -> None:
         self.lane = lane
         self._filesystem = filesystem
         self._directory = journal / DOCUMENTS
-        notes = () if lane.cursors is None else lane.cursors.cursors
-        self._cursors = {note.name: note for note in notes}
+        cursors = () if lane.cursors is None else lane.cursors.cursors
+        self._cursors = {cursor.name: cursor for cursor in cursors}
 
     def documents(self, *, after: Position = (0, 0)) -> Iterator[tuple[StoredDocument, tuple[str, ...]]]:
-        """Each with the destinations that still wait for it, oldest first. Raises `StorageError`."""
+        """Yield each document with the destinations that it is still queued for, oldest first.
+
+        Raises `StorageError`.
+        """
         for record in self.lane.records(self._filesystem, after=after):
             stored = from_record(record)
             yield stored, tuple(name for name in stored.destinations if self._waits(name, stored.position))
 
     def _waits(self, name: str, position: Position) -> bool:
-        note = self._cursors.get(name)
-        return note is None or (position > note.low and not covers(note.ranges, position))
+        cursor = self._cursors.get(name)
+        return cursor is None or (position > cursor.low and not covers(cursor.ranges, position))
 
     def queues(self) -> list[QueueView]:
-        """Every destination, by name. Reads what waits."""
-        views = {name: QueueView(name, lost=note.dropped) for name, note in self._cursors.items()}
-        low = min([note.low for note in self._cursors.values()], default=(0, 0))
+        """Return the queue of every destination, sorted by name. Reads all waiting documents."""
+        views = {name: QueueView(name, lost=cursor.dropped) for name, cursor in self._cursors.items()}
+        low = min([cursor.low for cursor in self._cursors.values()], default=(0, 0))
         for stored, waiting in self.documents(after=low):
             for name in waiting:
                 view = views.setdefault(name, QueueView(name))
@@ -63,7 +66,7 @@ class DocumentsView:
         return [views[name] for name in sorted(views)]
 
     def objects(self) -> tuple[int, int]:
-        """Files in the spool: how many, and their bytes. Raises `StorageError`."""
+        """Return the number of files in the spool and their total size in bytes. Raises `StorageError`."""
         spool = Spool(self._directory / SPOOL, self._filesystem)
         try:
             sizes = [spool.size_bytes(digest) for digest in spool.present()]
@@ -75,6 +78,9 @@ class DocumentsView:
 
 
 def look_at_documents(journal: Path, filesystem: FileSystem) -> DocumentsView | None:
-    """Those of the journal in this directory; None where it never had any. Raises `StorageError`."""
-    found = look(journal / DOCUMENTS, filesystem)
-    return DocumentsView(journal, filesystem, found[0]) if found else None
+    """Return a view of the documents in a journal directory, or None if it never had any.
+
+    Raises `StorageError`.
+    """
+    lanes = look(journal / DOCUMENTS, filesystem)
+    return DocumentsView(journal, filesystem, lanes[0]) if lanes else None

@@ -1,4 +1,4 @@
-"""What of the documents is bounded, and how full it is."""
+"""The limits on document storage, and their current usage."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ WAITING: Final = Bound(
     noun="documents_waiting",
     unit="bytes",
     what="documents that a destination has not acknowledged",
-    beyond="new ones for it are refused: their sender keeps them and tries again",
+    beyond="new documents for it are rejected; their sender keeps them and retries",
     lost="refused",
     lost_unit="documents",
     labels=("destination",),
@@ -20,15 +20,15 @@ WAITING: Final = Bound(
 KEPT: Final = Bound(
     noun="documents_kept",
     unit="bytes",
-    what="documents on disk, delivered ones included",
-    beyond="the oldest delivered ones are deleted before their time",
+    what="documents on disk, including delivered ones",
+    beyond="the oldest delivered documents are deleted early",
     lost="",
     holds=("references.References._known",),
 )
 
 
 def levels(store: DocumentStore) -> Iterator[Level]:
-    """For the metrics: a driver with documents hands these out with its own."""
+    """Yield the usage of each queue and of the whole store, for the metrics."""
     for queue in store.queues.values():
         yield WAITING.at(queue.waiting_bytes, queue.max_bytes, queue.refused, queue.name)
     if store.settings.keep_ns:

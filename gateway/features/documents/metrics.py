@@ -1,4 +1,4 @@
-"""Metrics of documents, made from what the service says of its queues."""
+"""Document metrics, derived from the service's status view."""
 
 from __future__ import annotations
 
@@ -10,28 +10,28 @@ from gateway.features.documents.api import DocumentQueueView, DocumentsView, Que
 
 
 def document_families(view: DocumentsView) -> Iterator[Family]:
-    """Metrics that follow from it."""
-    sources = [((("source", one.name),), one) for one in view.sources]
-    queues = [((("destination", one.name),), one) for one in view.destinations]
+    """Yield the metric families for the sources and queues in `view`."""
+    sources = [((("source", source.name),), source) for source in view.sources]
+    queues = [((("destination", queue.name),), queue) for queue in view.destinations]
     yield Family(
         name="gateway_documents_source_ok",
-        help="1 while documents can arrive from the source",
+        help="1 if the source can receive documents",
         kind="gauge",
-        samples=tuple(Sample(not one.trouble, labels) for labels, one in sources),
+        samples=tuple(Sample(not source.trouble, labels) for labels, source in sources),
     )
     yield Family(
         name="gateway_documents_accepted_documents_total",
         help="Documents accepted from the source",
         kind="counter",
-        samples=tuple(Sample(one.accepted_total, labels) for labels, one in sources),
+        samples=tuple(Sample(source.accepted_total, labels) for labels, source in sources),
     )
     yield Family(
         name="gateway_documents_queue_state",
-        help="1 for the state the queue of a destination is in",
+        help="1 for the current state of the destination's queue",
         kind="gauge",
         samples=tuple(
-            Sample(one.state == state, (*labels, ("state", state)))
-            for labels, one in queues
+            Sample(queue.state == state, (*labels, ("state", state)))
+            for labels, queue in queues
             for state in get_args(QueueState)
         ),
     )
@@ -40,30 +40,30 @@ def document_families(view: DocumentsView) -> Iterator[Family]:
             name=f"gateway_documents_{name}",
             help=text,
             kind=kind,
-            samples=tuple(Sample(value(one), labels) for labels, one in queues),
+            samples=tuple(Sample(value(queue), labels) for labels, queue in queues),
         )
 
 
 _QUEUE_METRICS: Final[
     tuple[tuple[str, Literal["counter", "gauge"], str, Callable[[DocumentQueueView], float]], ...]
 ] = (
-    ("waiting_documents", "gauge", "Documents that wait for the destination", lambda one: one.waiting),
+    ("waiting_documents", "gauge", "Documents queued for the destination", lambda queue: queue.waiting),
     (
         "waiting_age_seconds",
         "gauge",
-        "How long the oldest of them waits, 0 if there is none",
-        lambda one: one.oldest_s or 0.0,
+        "Age of the oldest queued document, 0 if there is none",
+        lambda queue: queue.oldest_s or 0.0,
     ),
     (
         "aside_documents",
         "gauge",
-        "Documents that the destination refused, or that were put aside",
-        lambda one: one.refused,
+        "Documents that the destination rejected or that were dead-lettered",
+        lambda queue: queue.refused,
     ),
     (
         "delivered_documents_total",
         "counter",
-        "Documents that the destination has taken",
-        lambda one: one.delivered_total,
+        "Documents delivered to the destination",
+        lambda queue: queue.delivered_total,
     ),
 )

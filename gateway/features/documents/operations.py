@@ -1,4 +1,4 @@
-"""What people do with documents that pass through: look, hold, release, put aside, send again, give up."""
+"""Operator actions on documents: find, read, hold, release, dead-letter, resend and discard."""
 
 from __future__ import annotations
 
@@ -24,15 +24,17 @@ from gateway.features.documents.translation import Translation
 
 T = TypeVar("T")
 
-REPLAY_MAX: Final = 10_000  # documents at once
+REPLAY_MAX: Final = 10_000  # documents per replay
 FOUND_MAX: Final = 10_000
-NO_DOCUMENT: Final = ((0, 0),)  # an id that none has
-PART_BYTES: Final = 4 << 20  # of a document that is loaded part by part
-_CHUNK: Final = 64  # documents that are read before they are stored
+NO_DOCUMENT: Final = ((0, 0),)  # an ID that matches no document
+PART_BYTES: Final = 4 << 20  # chunk size when a document is downloaded in parts
+_CHUNK: Final = 64  # documents read per batch before they are stored
 
 
 Translate: TypeAlias = Callable[[StoredDocument, str], Translation | None]
-"""(document, destination) → what is sent there instead; None: the document itself."""
+"""A function that returns what to send for (document, destination), or None to send the
+document unchanged.
+"""
 
 
 Load: TypeAlias = Callable[[int], bytes]
@@ -43,108 +45,125 @@ def _as_it_is(_stored: StoredDocument, _destination: str) -> None:
 
 
 class Refused(GatewayError):
-    """It cannot be done, and why."""
+    """A document operation was rejected. The message gives the reason."""
 
 
 class Missing(Refused):
-    """There is no such document."""
+    """The document does not exist."""
 
 
 class DocumentOperations:
-    """For the event loop. Everything raises `Refused`, and `StorageError` where the disk fails."""
+    """Operator actions, for use on the event loop.
+
+    Methods raise `Refused`, or `StorageError` if the disk fails.
+    """
 
     def __init__(self, service: DocumentService, *, look: Look, translate: Translate = _as_it_is) -> None:
-        """`look` finds text in documents; `translate`: what today's routes send. Both may block."""
+        """`look` extracts fields from a document; `translate` returns what the current routes send.
+
+        Both may block.
+        """
         self._translate: Final = translate
         self._service: Final = service
         self._look: Final = look
 
     async def find(self, query: DocumentQuery, *, limit: int = FOUND_MAX) -> tuple[list[FoundDocument], int]:
-        """The newest that match, oldest first, and how many more there are before them."""
+        """Return the newest matching documents, oldest first, and the number of older matches that were
+        omitted.
+        """
         query = await self._without_texts(query)
 
-        def look(catalogue: DocumentCatalogue) -> tuple[list[FoundDocument], int]:
-            found = catalogue.find(query, limit)
-            more = len(catalogue.ids(query)) - limit if len(found) == limit else 0
-            return found[::-1], more
+        def search(catalogue: DocumentCatalogue) -> tuple[list[FoundDocument], int]:
+            matches = catalogue.find(query, limit)
+            more = len(catalogue.ids(query)) - limit if len(matches) == limit else 0
+            return matches[::-1], more
 
-        return await self._service.look_up(look)
+        return await self._service.look_up(search)
 
     async def page(self, query: DocumentQuery, *, limit: int) -> tuple[list[FoundDocument], bool]:
-        """The newest that match, newest first, and whether there are more."""
+        """Return the newest matching documents, newest first, and whether there are more."""
         query = await self._without_texts(query)
-        found = await self._service.look_up(lambda catalogue: catalogue.find(query, limit + 1))
-        return found[:limit], len(found) > limit
+        matches = await self._service.look_up(lambda catalogue: catalogue.find(query, limit + 1))
+        return matches[:limit], len(matches) > limit
 
     async def _without_texts(self, query: DocumentQuery) -> DocumentQuery:
-        """The same with the ids of documents that have the texts: only this looks into documents."""
+        """Return the query with its `where` filter replaced by the IDs of the documents that match it.
+
+        This is the only step of a search that reads document content.
+        """
         if not query.where:
             return query
         rest = msgspec.structs.replace(query, where={})
         candidates = await self._service.look_up(lambda catalogue: catalogue.ids(rest))
         documents = self._service.documents(since_ns=query.since_ns)
-        found = await self._service.finder.run(
+        matching_ids = await self._service.finder.run(
             lambda: matching(documents, candidates, query.where, self._look)
         )
-        return msgspec.structs.replace(rest, ids=tuple(found) or NO_DOCUMENT)
+        return msgspec.structs.replace(rest, ids=tuple(matching_ids) or NO_DOCUMENT)
 
     async def one(self, id_: Position) -> FoundDocument:
-        """This one, without its content."""
-        found, _ = await self.find(DocumentQuery(ids=(id_,)))
-        if not found:
-            raise Missing(f"document {id_text(id_)} is not there, or not any more")
-        return found[0]
+        """Return one document's metadata. Raises `Missing` if it does not exist."""
+        matches, _ = await self.find(DocumentQuery(ids=(id_,)))
+        if not matches:
+            raise Missing(f"document {id_text(id_)} not found; it may have been deleted")
+        return matches[0]
 
     async def content(self, id_: Position) -> bytes:
-        """What is in a document."""
+        """Return a document's content."""
 
         def read(document: Document, load: Load) -> bytes:
             if document.size_bytes > DOCUMENT_BYTES_MAX:
-                expected = f"{DOCUMENT_BYTES_MAX} at most: send it to a folder with `replay`"
+                expected = f"at most {DOCUMENT_BYTES_MAX}: send it to a folder with `replay`"
                 raise Refused(f"document {id_text(id_)} has {document.size_bytes} bytes, expected {expected}")
             return load(0)
 
         return await self.look_into(await self.one(id_), read)
 
-    async def part(self, id_: Position, begin: int) -> tuple[bytes, int]:
-        """Some bytes of a document from there on, and how many it has. The first come once all are sound."""
+    async def part(self, id_: Position, offset: int) -> tuple[bytes, int]:
+        """Return a chunk of a document from `offset`, and the document's total size.
+
+        Before the first chunk is returned, the integrity of the whole document is verified.
+        """
 
         def read(document: Document, spool: Spool) -> tuple[bytes, int]:
-            if not 0 <= begin <= document.size_bytes:
-                raise ValueError(f"from: found {begin}, expected {document.size_bytes} at most")
-            if begin == 0:
+            if not 0 <= offset <= document.size_bytes:
+                raise ValueError(f"from: found {offset}, expected at most {document.size_bytes}")
+            if offset == 0:
                 for _ in spool.chunks(document):
                     pass
-            return spool.part(document, begin, PART_BYTES), document.size_bytes
+            return spool.part(document, offset, PART_BYTES), document.size_bytes
 
         return await self._read(await self.one(id_), read)
 
-    async def look_into(self, found: FoundDocument, work: Callable[[Document, Load], T]) -> T:
-        """`work(document, load)` on a thread. `load(most)`: about so many of its bytes; all for 0."""
+    async def look_into(self, entry: FoundDocument, work: Callable[[Document, Load], T]) -> T:
+        """Run `work(document, load)` in a worker thread.
+
+        `load(n)` returns about n bytes, or all of them if n is 0.
+        """
         return await self._read(
-            found, lambda document, spool: work(document, lambda most: spool.read(document, most))
+            entry, lambda document, spool: work(document, lambda most: spool.read(document, most))
         )
 
-    async def _read(self, found: FoundDocument, work: Callable[[Document, Spool], T]) -> T:
+    async def _read(self, entry: FoundDocument, work: Callable[[Document, Spool], T]) -> T:
         store, _ = self._service.opened()
 
         def read() -> T:
-            stored = next(self._service.documents(after=_before(found.position)), None)
-            if stored is None or stored.position != found.position:
-                raise Missing(f"document {id_text(found.id)} is not there any more")
+            stored = next(self._service.documents(after=_before(entry.position)), None)
+            if stored is None or stored.position != entry.position:
+                raise Missing(f"document {id_text(entry.id)} no longer exists")
             return work(stored.document, store.spool)
 
         return await self._service.finder.run(read)
 
     async def hold(self, name: str, reason: str) -> None:
-        """Send nothing there until it is released. On disk when this returns."""
+        """Stop delivery to a destination until it is released. The hold is on disk when this returns."""
         self._queue(name)
         store, _ = self._service.opened()
         store.hold(name, reason)
         await committed(store.journal.save_cursors(LANE), store)
 
     async def release(self, name: str) -> None:
-        """Send what waits, now: also where it waits for the next attempt."""
+        """Resume delivery to a destination immediately, skipping any retry delay."""
         self._queue(name)
         store, _ = self._service.opened()
         store.release(name)
@@ -153,23 +172,28 @@ class DocumentOperations:
             sender.try_now()
 
     async def set_aside(self, name: str, reason: str) -> StoredDocument:
-        """Put the document aside that is next, so that the others go on."""
+        """Dead-letter the next document of a queue, so that the others can be delivered."""
         queue, sender = self._queue(name), self._service.senders.get(name)
         if sender is None:
-            raise Refused(f"{name} is not configured any more: nothing is sent there")
+            raise Refused(f"{name} is no longer configured: nothing is sent to it")
         stored = await sender.set_aside(reason) if queue.waiting else None
         if stored is None:
-            raise Refused(f"no document waits for {name} any more")
+            raise Refused(f"no document is waiting for {name}")
         return stored
 
     async def replay(self, name: str, query: DocumentQuery) -> int:
-        """Send documents again that were delivered or not, in their order, behind what waits. How many."""
+        """Queue the matching documents again, in order, whether or not they were delivered.
+
+        Return the count.
+        """
         self._queue(name)
-        found, left_out = await self.find(query, limit=REPLAY_MAX)
+        matches, left_out = await self.find(query, limit=REPLAY_MAX)
         if left_out:
-            raise Refused(f"found {len(found) + left_out} documents, expected {REPLAY_MAX} at most at once")
+            raise Refused(
+                f"found {len(matches) + left_out} documents, expected at most {REPLAY_MAX} per replay"
+            )
         store, _ = self._service.opened()
-        positions = {one.position for one in found}
+        positions = {match.position for match in matches}
         count = 0
         receipt = None
         records = self._service.documents(after=_before(min(positions))) if positions else iter(())
@@ -183,79 +207,95 @@ class DocumentOperations:
                 try:
                     receipt = store.replay(stored, name, translation=translation)
                 except StorageFull as error:
-                    raise Refused(f"{count} of {len(found)} are on their way again, then: {error}") from error
+                    raise Refused(
+                        f"{count} of {len(matches)} documents were requeued before an error: {error}"
+                    ) from error
                 count += 1
         if receipt is not None:
             await committed(receipt, store)
         return count
 
     async def retry(self, name: str, ids: tuple[Position, ...] = ()) -> int:
-        """Send again what was refused or put aside: these, or all. How many."""
-        return await self._each_aside(name, ids, lambda store, aside, one: store.move(aside, one, name))
+        """Resend the dead-lettered documents in `ids`, or all of them if it is empty. Return the count."""
+        return await self._each_aside(
+            name, ids, lambda store, aside, delivery: store.move(aside, delivery, name)
+        )
 
     async def delete(self, name: str, ids: tuple[Position, ...] = ()) -> int:
-        """Give up what was refused or put aside: these, or all. How many."""
+        """Discard the dead-lettered documents in `ids`, or all of them if it is empty. Return the count."""
         return await self._each_aside(
-            name, ids, lambda _, aside, one: aside.acknowledge(one, has_arrived=False)
+            name, ids, lambda _, aside, delivery: aside.acknowledge(delivery, has_arrived=False)
         )
 
     async def forget(self, name: str) -> int:
-        """Give up everything that waits for a destination that is not configured any more. How many."""
+        """Discard the queue of a destination that is no longer configured.
+
+        Return the number of waiting documents.
+        """
         queue = self._queue(name)
         if queue.is_configured:
             raise Refused(
-                f"{name} is configured, and gets what waits: remove it from the configuration first"
+                f"{name} is still configured and receives its queued documents: remove it from the "
+                "configuration first"
             )
         if name in self._service.senders:
-            raise Refused(f"{name} was removed just now, and its sending has not ended yet: try again")
+            raise Refused(f"{name} was just removed and its sender has not stopped yet: try again")
         store, _ = self._service.opened()
         count = queue.waiting
-        for one in (name, name + REFUSED):
-            if one in store.queues:
-                store.forget(one)
+        for queue_name in (name, name + REFUSED):
+            if queue_name in store.queues:
+                store.forget(queue_name)
         return count
 
     async def _each_aside(
         self,
         name: str,
         ids: tuple[Position, ...],
-        settle: Callable[[DocumentStore, DocumentQueue, Delivery], Receipt],
+        action: Callable[[DocumentStore, DocumentQueue, Delivery], Receipt],
     ) -> int:
         self._queue(name)
         store, _ = self._service.opened()
-        aside = store.refused(name)
-        if aside is None or not aside.waiting:
-            raise Refused(f"{name} has refused nothing")
-        await committed(store.journal.save_cursors(LANE), store)  # only what is on disk can be read
-        end = store.journal.end(LANE)  # what is refused again meanwhile is not sent a third time
-        there = takewhile(lambda one: one.stored.position <= end, aside.each_waiting())
-        chosen = (one for one in there if not ids or one.stored.id in ids)
+        dead_letters = store.refused(name)
+        if dead_letters is None or not dead_letters.waiting:
+            raise Refused(f"{name} has no dead-lettered documents")
+        await committed(store.journal.save_cursors(LANE), store)  # only committed records can be read
+        end = store.journal.end(LANE)  # do not resend documents that are rejected again in the meantime
+        existing = takewhile(lambda delivery: delivery.stored.position <= end, dead_letters.each_waiting())
+        chosen = (delivery for delivery in existing if not ids or delivery.stored.id in ids)
         missing, count = set(ids), 0
         while chunk := await self._service.finder.run(lambda: list(islice(chosen, _CHUNK))):
-            for one in chunk:
+            for delivery in chunk:
                 await self._service.have_room()
-                await committed(settle(store, aside, one), store)
-                missing.discard(one.stored.id)
+                await committed(action(store, dead_letters, delivery), store)
+                missing.discard(delivery.stored.id)
                 count += 1
         if missing:
-            raise Refused(f"{name} has not refused {id_text(min(missing))}; it was done to {count} others")
+            raise Refused(
+                f"{id_text(min(missing))} is not dead-lettered for {name}; {count} other documents were "
+                "processed"
+            )
         return count
 
     def _queue(self, name: str) -> DocumentQueue:
         store, _ = self._service.opened()
         queue = store.queues.get(name)
         if queue is None or queue.is_aside:
-            known = ", ".join(sorted(one for one, queue in store.queues.items() if not queue.is_aside))
-            raise Refused(f"found no destination {name!r}, expected one of: {known or 'none is configured'}")
+            names = ", ".join(
+                sorted(queue_name for queue_name, queue in store.queues.items() if not queue.is_aside)
+            )
+            raise Refused(f"found no destination {name!r}, expected one of: {names or 'none is configured'}")
         return queue
 
 
-def _next_of(records: Iterator[StoredDocument], wanted: set[Position]) -> list[StoredDocument]:
-    """The next few that are wanted; those found are taken out of `wanted`. Blocking."""
+def _next_of(records: Iterator[StoredDocument], positions: set[Position]) -> list[StoredDocument]:
+    """Return the next batch of records whose position is in `positions`, and remove those from the set.
+
+    Blocks.
+    """
     chunk: list[StoredDocument] = []
-    while wanted and len(chunk) < _CHUNK and (stored := next(records, None)) is not None:
-        if stored.position in wanted:
-            wanted.remove(stored.position)
+    while positions and len(chunk) < _CHUNK and (stored := next(records, None)) is not None:
+        if stored.position in positions:
+            positions.remove(stored.position)
             chunk.append(stored)
     return chunk
 

@@ -1,4 +1,7 @@
-"""Who did what to documents: a line before, and a line with what became of it. No patient's data."""
+"""Audit log of operator actions on documents: one record for the request and one for its outcome.
+
+Records contain no patient data.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +21,11 @@ from gateway.features.documents.search import DocumentQuery
 
 
 class DocumentLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One step of one request, one line of JSON in `audit/documents-*`."""
+    """One step of a request, stored as one line of JSON in `audit/documents-*`."""
 
     time: str
     by: str
-    peer: str = ""  # the address of a browser or program
+    peer: str = ""  # the client's address
     did: str
     destination: str
     outcome: Literal["asked", "done", "failed"]
@@ -31,13 +34,14 @@ class DocumentLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     since: str = ""
     until: str = ""
     types: tuple[str, ...] = ()
-    places: tuple[str, ...] = ()  # that were searched; what for may be a patient's
-    documents: int = 0  # how many it was done to
+    # field paths searched; the search texts are omitted as possible patient data
+    places: tuple[str, ...] = ()
+    documents: int = 0  # number of documents affected
     reason: str = ""  # why it failed
 
 
 class DocumentAudit:
-    """For the event loop."""
+    """Writes operator actions on documents to the audit log. For use on the event loop."""
 
     def __init__(
         self,
@@ -52,7 +56,7 @@ class DocumentAudit:
         self._series: Final = Series(filesystem, state / "audit", "documents")
 
     async def open(self) -> None:
-        """Raises `StorageError`."""
+        """Open the audit log. Raises `StorageError`."""
 
         def open_series() -> None:
             self._series.open()
@@ -67,7 +71,7 @@ class DocumentAudit:
         documents: int = 0,
         reason: str = "",
     ) -> None:
-        """On disk when this returns. Raises `StorageError`."""
+        """Record a step of a queue action. The record is on disk when this returns. Raises `StorageError`."""
         line = self._line(request.query, by=request.by, did=request.action, outcome=outcome)
         await self._append(
             msgspec.structs.replace(
@@ -83,14 +87,17 @@ class DocumentAudit:
     async def write_search(
         self, query: DocumentQuery, *, by: str, peer: str = "", outcome: Literal["asked", "failed"] = "asked"
     ) -> None:
-        """Somebody looks for text in documents, or may not. As `write`."""
+        """Record a search in document content, whether allowed or denied. Durable like `write`."""
         line = self._line(query, by=by, did="search", outcome=outcome)
         await self._append(msgspec.structs.replace(line, peer=peer))
 
     async def write_look(
         self, request: ContentRequest, outcome: Literal["done", "failed"], *, reason: str = ""
     ) -> None:
-        """Somebody looks at a document, or may not. On disk when this returns. Raises `StorageError`."""
+        """Record an access to a document's content, whether allowed or denied.
+
+        The record is on disk when this returns. Raises `StorageError`.
+        """
         line = self._line(DocumentQuery(ids=(request.id,)), by=request.by, did="show", outcome=outcome)
         await self._append(msgspec.structs.replace(line, why=request.why, peer=request.peer, reason=reason))
 
@@ -114,5 +121,5 @@ class DocumentAudit:
         await self._run_in_thread(lambda: self._series.write(line, sync=True))
 
     def close(self) -> None:
-        """Give the file back."""
+        """Close the audit file."""
         self._series.close()

@@ -1,4 +1,4 @@
-"""Documents that pass through: queues, and one document. A script loads the list."""
+"""Console pages for the document queues and for a single document. A script loads the document list."""
 
 from __future__ import annotations
 
@@ -10,32 +10,34 @@ from gateway.console.page import Page, PageRequest
 OUTCOMES: Final = {
     "waiting": "waiting",
     "delivered": "delivered",
-    "refused": "set aside",
-    "deleted": "given up",
+    "refused": "dead-lettered",
+    "deleted": "discarded",
 }
-AUDIT_WORDS: Final = {  # of the audit, where its word alone says too little
+AUDIT_WORDS: Final = {  # display texts for audit actions whose names are not self-explanatory
     "show": "content read",
-    "replay": "sent again",
-    "retry": "tried again",
-    "aside": "set aside",
-    "delete": "given up",
-    "forget": "given up",
+    "replay": "resent",
+    "retry": "retried",
+    "aside": "dead-lettered",
+    "delete": "discarded",
+    "forget": "discarded",
 }
 SPANS: Final = {"": "any time", "-1h": "the last hour", "-24h": "the last day", "-7d": "the last week"}
 
 
-async def show_documents(asked: PageRequest) -> dict[str, Any]:
-    """What its template needs."""
-    queues = await asked.glance("/documents/queues")
+async def show_documents(page: PageRequest) -> dict[str, Any]:
+    """Return the template context of the Documents page."""
+    queues = await page.glance("/documents/queues")
     return {
         "sources": queues["sources"],
-        "destinations": [{**one, "level": _level(one)} for one in queues["destinations"]],
+        "destinations": [
+            {**destination, "level": _level(destination)} for destination in queues["destinations"]
+        ],
         "used": queues["size_bytes"],
         "limit": queues["limit_bytes"],
         "outcomes": OUTCOMES,
         "spans": SPANS,
-        "may_act": asked.visitor.may("operator"),
-        "may_delete": asked.visitor.may("engineer"),
+        "may_act": page.visitor.may("operator"),
+        "may_delete": page.visitor.may("engineer"),
     }
 
 
@@ -45,30 +47,30 @@ def _level(queue: Mapping[str, Any]) -> str:
     return "uncertain" if queue["state"] in {"held", "removed"} or queue["refused"] else "good"
 
 
-async def show_document(asked: PageRequest) -> dict[str, Any]:
-    """One document, without its content."""
-    parameters = asked.request.path_params
+async def show_document(page: PageRequest) -> dict[str, Any]:
+    """Return the template context of a document's page, without the document's content."""
+    parameters = page.request.path_params
     identity = f"{parameters['epoch']}/{parameters['number']}"
-    sees_history = asked.visitor.may("engineer")
-    found = await asked.read(f"/documents/{identity}")
-    queues = await asked.glance("/documents/queues")
-    history = await asked.read(f"/documents/{identity}/history") if sees_history else {"events": []}
+    sees_history = page.visitor.may("engineer")
+    document = await page.read(f"/documents/{identity}")
+    queues = await page.glance("/documents/queues")
+    history = await page.read(f"/documents/{identity}/history") if sees_history else {"events": []}
     return {
-        "document": found,
+        "document": document,
         "outcomes": OUTCOMES,
         "deeds": AUDIT_WORDS,
-        "others": list(_others(found, queues["destinations"])),
+        "others": list(_others(document, queues["destinations"])),
         "events": history["events"],
         "sees_history": sees_history,
-        "may_act": asked.visitor.may("operator"),
+        "may_act": page.visitor.may("operator"),
     }
 
 
 def _others(document: Mapping[str, Any], destinations: list[dict[str, Any]]) -> Iterator[str]:
-    """Who could get it too."""
-    for one in destinations:
-        if one["name"] not in document["outcomes"] and one["state"] != "removed":
-            yield one["name"]
+    """Yield the configured destinations that the document was not routed to."""
+    for destination in destinations:
+        if destination["name"] not in document["outcomes"] and destination["state"] != "removed":
+            yield destination["name"]
 
 
 PAGES: Final = (

@@ -1,4 +1,4 @@
-"""Compiles the maps that routes name, to find their errors before anything starts."""
+"""Compiles the maps that routes refer to, so that their errors are reported before anything starts."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ def _map_errors(site: Site) -> Iterator[str]:
     documents = site.section(DocumentsSpec)
     if documents is None or not documents.maps:
         return
-    from gateway.pipeline.plan.documents import document_translator  # only for sites with maps
+    from gateway.pipeline.plan.documents import document_translator  # imported only for sites with maps
 
     for document_map in documents.maps.values():
-        if document_map.root is None:  # it was checked before
+        if document_map.root is None:  # already checked
             continue
         try:
             document_translator(document_map, gateway=documents.gateway, site=documents.site)

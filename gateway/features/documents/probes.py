@@ -12,7 +12,7 @@ from gateway.core.clock import Clock
 
 
 def ends(site: Site, _state: Path, _clock: Clock) -> Iterator[tuple[str, ComponentSettings]]:
-    """Yield each source and destination."""
+    """Yield the component ID and settings of each source and destination."""
     documents = site.section(DocumentsSpec)
     if documents is None:
         return

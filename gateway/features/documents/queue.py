@@ -1,4 +1,4 @@
-"""What waits for one destination, in the order it came in."""
+"""The queue of documents for one destination, in order of arrival."""
 
 from __future__ import annotations
 
@@ -18,76 +18,79 @@ from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.reader import Reader, Record
 
 TIME_EVERY_NS: Final = 60_000_000_000
-TIMES_MAX: Final = 100_000  # two months of minutes
+TIMES_MAX: Final = 100_000  # about two months at one entry per minute
 
 
 class Delivery(msgspec.Struct, frozen=True, kw_only=True):
-    """A document on its way to one destination."""
+    """A document being delivered to one destination."""
 
     stored: StoredDocument
-    after: Position  # of the one before it
-    may_be_repeated: bool  # it may have arrived already: a crash or a lost link hid the acknowledgement
+    after: Position  # position of the preceding record
+    may_be_repeated: bool  # it may already have arrived: a crash or lost connection hid the acknowledgement
 
 
 class DocumentQueue:
-    """`read` is for one worker thread, everything else for the owner's.
+    """The queue of one destination. Call `read` from one worker thread, and the rest from the owner's thread.
 
-    `read` gives the same document again until it is acknowledged or passed over.
+    `read` returns the same document until it is acknowledged or marked as in flight with `pass_over`.
     """
 
     def __init__(
         self, name: str, *, journal: Journal, cursor: Cursor, enlarge: Callable[[frozenset[str]], object]
     ) -> None:
-        """`enlarge(streams)`: let the cursor have these. `DocumentStore` makes queues."""
+        """`enlarge(streams)` extends the cursor to these streams. Queues are created by `DocumentStore`."""
         self.name = name
         self.is_configured = False
-        self.max_bytes = 0  # of documents that wait, those in the spool included
-        self.waiting = 0  # documents
+        self.max_bytes = 0  # limit on the size of waiting documents, including spooled content
+        self.waiting = 0  # number of documents
         self.waiting_bytes = 0
         self.oversized_bytes = 0  # the part of `waiting_bytes` in documents above `max_bytes`
-        self.delivered = 0  # since start
-        self.refused = 0  # since start: those that there was no room for
-        self.lost = cursor.dropped  # documents that were on disk and are damaged or gone
-        self.held: str | None = None  # why nothing is handed out; None: it is
-        self.on_ready: Callable[[], None] = lambda: None  # there may be something to `read` now
+        self.delivered = 0  # documents delivered since the start
+        self.refused = 0  # documents rejected since the start because the queue was full
+        self.lost = cursor.dropped  # stored documents that are damaged or missing
+        self.held: str | None = None  # the hold reason, or None if the queue is not held
+        self.on_ready: Callable[[], None] = lambda: None  # called when `read` may have a document
         self._journal = journal
         self._cursor = cursor
         self._enlarge = enlarge
-        self._newest: Position = (0, 0)  # of its documents
-        self._nothing_upto: Position = (0, 0)  # a read found nothing up to here
-        self._found: list[Record] = []  # read and not acknowledged
-        self._last = cursor.low  # of the last record in `_found`, ever
+        self._newest: Position = (0, 0)  # position of the newest document
+        self._nothing_upto: Position = (0, 0)  # the last read found nothing up to this position
+        self._found: list[Record] = []  # records read but not yet acknowledged
+        self._last = cursor.low  # position of the last record ever added to `_found`
         self._passed_over: set[Position] = set()
-        self._is_taken_back = False  # one of them: read from the beginning
-        self._sent_before: set[Position] = set()  # of those that were taken back
+        self._is_taken_back = False  # a document was requeued: read from the start again
+        self._sent_before: set[Position] = set()  # positions of the requeued documents
         self._reader: Reader | None = None
-        self._streams: frozenset[str] = frozenset()  # which the reader looks for
+        self._streams: frozenset[str] = frozenset()  # the streams that the reader selects
         self._handed: Position = (0, 0)
-        self._times: deque[tuple[Position, int]] = deque()  # when documents came in
+        # arrival times of documents, sampled once a minute
+        self._times: deque[tuple[Position, int]] = deque()
 
     @property
     def is_aside(self) -> bool:
-        """Whether it has what a destination refused: only a person empties it."""
+        """Whether this is a dead-letter queue, which only an operator empties."""
         return self.name.endswith(REFUSED)
 
     @property
     def is_read_ahead(self) -> bool:
-        """Whether the next document is in memory: `read` does no I/O then, and any thread may call it."""
+        """Whether the next document is in memory. If so, `read` does no I/O and any thread may call it."""
         return bool(self._found) and not self._is_taken_back
 
     @property
     def unconfirmed(self) -> int:
-        """How many were sent, and wait for their confirmation."""
+        """The number of documents that were sent and are awaiting confirmation."""
         return len(self._passed_over)
 
     @property
     def low(self) -> Position:
-        """Everything up to here is delivered."""
+        """The position up to which every document is delivered."""
         return self._cursor.low
 
     @property
     def oldest_ns(self) -> int | None:
-        """When the document came in that waits for the longest, to the minute; None where none waits."""
+        """The arrival time of the oldest waiting document, accurate to a minute, or None if the queue is
+        empty.
+        """
         if not self.waiting:
             return None
         times = self._times
@@ -95,15 +98,18 @@ class DocumentQueue:
             times.popleft()
         return times[0][1] if times else None
 
-    # What comes in.
+    # Enqueueing.
 
     def expect(self, stream: str) -> None:
-        """Before the first record of a stream that has this destination."""
+        """Subscribe to a stream that includes this destination.
+
+        Call this before the stream's first record is written.
+        """
         if stream not in self._cursor.streams:
             self._enlarge(self._cursor.streams | {stream})
 
     def count(self, position: Position, size_bytes: int, received_ns: int) -> None:
-        """One more document waits."""
+        """Count a newly queued document."""
         if not self.waiting:
             self._times.clear()
             self.oversized_bytes = 0
@@ -117,26 +123,26 @@ class DocumentQueue:
         self._newest = position
 
     def acknowledged(self) -> Acknowledged:
-        """What need not be sent, as of now: for any thread."""
+        """Return a snapshot of the acknowledged positions, which any thread may use."""
         return Acknowledged(self._cursor.low, self._cursor.ranges)
 
     def is_waiting(self, position: Position) -> bool:
-        """Whether what stands there is still to be delivered."""
+        """Return whether the record at `position` has yet to be delivered."""
         return not self._cursor.is_acknowledged(position)
 
     # Delivery.
 
     def read(self, *, though_held: bool = False) -> Delivery | None:
-        """The next document, None where there is none now. Blocking. Raises `StorageError`."""
+        """Return the next document, or None if none is available. Blocks. Raises `StorageError`."""
         while self.held is None or though_held:
-            if self._is_taken_back:  # what was sent before goes before what was not
+            if self._is_taken_back:  # requeued documents go before unsent ones
                 self._found = []
             if not self._found and not self._fill():
                 return None
             record = self._found[0]
             try:
                 stored = from_record(record)
-            except ValueError:  # damage that the journal has reported
+            except ValueError:  # damage that the journal has already reported
                 self._found.pop(0)
                 continue
             position = stored.position
@@ -148,15 +154,15 @@ class DocumentQueue:
         return None
 
     def each_waiting(self) -> Iterator[Delivery]:
-        """Everything that waits, oldest first, for a person who picks some; `read` goes on as before.
+        """Yield all waiting documents, oldest first, without affecting `read`. Used for operator actions.
 
-        Blocking, for any thread. Raises `StorageError`.
+        Blocks, and may run on any thread. Raises `StorageError`.
         """
         reader = self._journal.reader(self._cursor, self._cursor.low)
         try:
             while not reader.is_at_end:
                 for record in reader.read(skip=self._cursor.ranges):
-                    with contextlib.suppress(ValueError):  # as in `read`
+                    with contextlib.suppress(ValueError):  # skip damaged records, as `read` does
                         yield Delivery(stored=from_record(record), after=record.after, may_be_repeated=False)
         finally:
             reader.close()
@@ -173,12 +179,12 @@ class DocumentQueue:
                 self.close()
                 self._reader = self._journal.reader(self._cursor, max(self._last, self._cursor.low))
                 self._streams = streams
-            found = self._reader.read(skip=self._cursor.ranges)
+            records = self._reader.read(skip=self._cursor.ranges)
             if self._cursor.streams != streams:
-                continue  # records of a new stream may stand between those that were found
-            if found:
-                self._last = found[-1].position
-                self._found = [one for one in found if one.position not in passed_over]
+                continue  # records of a new stream may lie between those just read
+            if records:
+                self._last = records[-1].position
+                self._found = [record for record in records if record.position not in passed_over]
                 if self._found:
                     return True
                 continue
@@ -187,26 +193,28 @@ class DocumentQueue:
                 return False
 
     def pass_over(self, delivery: Delivery) -> None:
-        """It is under way, or waits for its confirmation: `read` gives the next one."""
+        """Mark a document as in flight or awaiting confirmation, so that `read` returns the next one."""
         self._passed_over.add(delivery.stored.position)
         self._take_out(delivery.stored.position)
 
     def take_back(self, deliveries: Iterable[Delivery]) -> None:
-        """These were passed over, and have to be sent again: before all others."""
-        positions = {one.stored.position for one in deliveries}
+        """Requeue documents that were in flight, so that they are resent before all others."""
+        positions = {delivery.stored.position for delivery in deliveries}
         self._passed_over -= positions
         self._sent_before |= positions
         self._is_taken_back = self._is_taken_back or bool(positions)
 
     def acknowledge(self, delivery: Delivery, *, has_arrived: bool = True) -> Receipt:
-        """It has arrived, or is dealt with otherwise: never handed out again once the receipt is committed.
+        """Remove a delivered or otherwise completed document.
 
-        Wait for that before the next one is sent: then a crash repeats one document at most.
+        It is never read again once the receipt is committed.
+
+        Wait for the commit before sending the next document, so that a crash repeats at most one.
         """
         position = delivery.stored.position
         self._cursor.acknowledge(delivery.after, position)
         if position in self._passed_over:
-            self._passed_over.remove(position)  # once the cursor knows it: `read` may be looking just now
+            self._passed_over.remove(position)  # after updating the cursor, since `read` may be running now
         else:
             self._take_out(position)
         self._sent_before.discard(position)
@@ -221,22 +229,24 @@ class DocumentQueue:
     def _take_out(self, position: Position) -> None:
         if self._found and self._found[0].position == position:
             self._found.pop(0)
-        else:  # picked by a person
+        else:  # selected by an operator, out of order
             self._found = [record for record in self._found if record.position != position]
 
     def maintain(self) -> None:
-        """A queue with nothing in it holds nothing back."""
+        """Count unreadable documents as lost, and advance an empty queue's cursor so that it does not block
+        retention.
+        """
         missing = self.waiting - len(self._passed_over)
         is_all_read = not self._found and not self._is_taken_back and self._newest <= self._nothing_upto
         if missing > 0 and is_all_read:
-            self.lost += missing  # damaged, and reported with its place
+            self.lost += missing  # damaged records, already reported with their position
             self.waiting -= missing
             self.waiting_bytes = self.waiting_bytes if self.waiting else 0
         if not self.waiting:
             self._cursor.pass_by(self._journal.end(LANE))
 
     def close(self) -> None:
-        """Give the reader's file back."""
+        """Close the reader's file."""
         if self._reader is not None:
             with contextlib.suppress(OSError):
                 self._reader.close()

@@ -1,4 +1,4 @@
-"""The content of a document as people read it: named fields, or text."""
+"""Formats the content of a document for display, as named fields or as text."""
 
 from __future__ import annotations
 
@@ -11,51 +11,55 @@ import msgspec
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.document import DocumentKind, ReadableKind, ShownField, ShownPart
 
-# Limit (Console): Characters that are shown of one field of a document.
-# Beyond: The text is cut, and its length is shown.
-FIELD_CHARACTERS_MAX: Final = 2_000  # of one field: some have whole documents in them
+# Limit (Console): Characters shown for one field of a document.
+# Beyond: The text is truncated, and its length is shown.
+FIELD_CHARACTERS_MAX: Final = 2_000  # per field; some fields contain whole documents
 TEXT_CHARACTERS_MAX: Final = 1_000_000
-# Limit (Console): Fields that are shown of one document.
-# Beyond: The view is cut and says so.
+# Limit (Console): Fields shown for one document.
+# Beyond: The view is truncated and shows a notice.
 FIELDS_MAX: Final = 20_000
 
 
 class Readable(msgspec.Struct, frozen=True, kw_only=True):
-    """Either parts or text; neither where it is no text, such as a picture."""
+    """A document's content as either parts or text. Both are empty for binary content, such as an image."""
 
     parts: tuple[ShownPart, ...] = ()
     text: str = ""
-    is_cut: bool = False  # there is more than is shown
-    trouble: str = ""  # why it is not shown as its type should be
+    is_cut: bool = False  # whether the content is truncated
+    trouble: str = ""  # why the document cannot be formatted according to its type
 
 
 def readable(kind: DocumentKind | None, data: bytes, *, is_whole: bool = True) -> Readable:
-    """`kind`: who knows its type. `is_whole`: false where there is more of it. May block."""
-    trouble = ""
-    found: object = kind
-    if isinstance(found, ReadableKind):
+    """Format a document for display. May block.
+
+    `kind` is the parser for its type, if any. `is_whole` is false if `data` is only the start of the
+    document.
+    """
+    parse_error = ""
+    parser: object = kind
+    if isinstance(parser, ReadableKind):
         try:
-            return _parts(found.readable(data))
+            return _parts(parser.readable(data))
         except ValueError as error:
-            trouble = str(error)
+            parse_error = str(error)
     text = _text(data, is_whole=is_whole)
-    if kind is not None and not trouble and text[:1] in {"{", "["}:
+    if kind is not None and not parse_error and text[:1] in {"{", "["}:
         try:
             text = msgspec.json.format(text, indent=2)
         except DECODE_ERRORS as error:
-            trouble = f"it is no JSON: {error}"
+            parse_error = f"invalid JSON: {error}"
     is_cut = not is_whole or len(text) > TEXT_CHARACTERS_MAX
-    return Readable(text=text[:TEXT_CHARACTERS_MAX], is_cut=is_cut, trouble=trouble)
+    return Readable(text=text[:TEXT_CHARACTERS_MAX], is_cut=is_cut, trouble=parse_error)
 
 
 def _parts(parts: Sequence[ShownPart]) -> Readable:
-    shown, left, is_cut = [], FIELDS_MAX, False
+    formatted, left, is_cut = [], FIELDS_MAX, False
     for part in parts:
         fields = part.fields[:left]
         left -= len(fields)
         is_cut = is_cut or len(fields) < len(part.fields)
-        shown.append(msgspec.structs.replace(part, fields=tuple(map(_short, fields))))
-    return Readable(parts=tuple(one for one in shown if one.fields or not is_cut), is_cut=is_cut)
+        formatted.append(msgspec.structs.replace(part, fields=tuple(map(_short, fields))))
+    return Readable(parts=tuple(part for part in formatted if part.fields or not is_cut), is_cut=is_cut)
 
 
 def _short(field: ShownField) -> ShownField:
@@ -66,7 +70,7 @@ def _short(field: ShownField) -> ShownField:
 
 
 def _text(data: bytes, *, is_whole: bool) -> str:
-    """As editors save texts; empty where it is none."""
+    """Decode text in the encodings that editors commonly use. Return an empty string for binary data."""
     if data[:2] in {codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE}:
         return data.decode("utf-16", "replace")
     if b"\0" in data:

@@ -1,7 +1,8 @@
-"""Documents as records of a journal.
+"""Converts documents to and from journal records.
 
-A document is a batch of one row, so cursors, recovery and retention are those of values. Its stream names the
-destinations: one record serves all of them, and each reads only its own.
+A document is stored as a batch of one row, so cursors, recovery and retention work as they do for values. Its
+stream name lists the destinations: one record serves all of them, and each reads only the streams that
+include it.
 """
 
 from __future__ import annotations
@@ -20,10 +21,10 @@ from gateway.disk.record import Position
 from gateway.features.documents.translation import Translation
 from gateway.pipeline.journal.reader import Record
 
-LANE: Final = Priority.NORMAL  # of the documents' own journal, which has no other
-NOWHERE: Final = "(no destination)"  # the stream of what is only kept
-REFUSED: Final = " (refused)"  # behind a destination's name: the queue of what it refused
-TAKEN_OVER: Final = "taken over from another journal"  # the note of such a copy
+LANE: Final = Priority.NORMAL  # the only lane of the document journal
+NOWHERE: Final = "(no destination)"  # the stream of documents that are stored but not routed
+REFUSED: Final = " (refused)"  # suffix of a destination's name that names its dead-letter queue
+TAKEN_OVER: Final = "taken over from another journal"  # the note on a document copied from another journal
 _SEPARATOR: Final = ", "
 _NOT_TO: Final = "not routed to: "
 
@@ -40,7 +41,7 @@ _COLUMNS: Final = {
     "data": ValueType.BYTES,
     "translations": ValueType.STRING,
 }
-_NEEDED: Final = _COLUMNS.keys() - {"translations"}  # which older records do not have
+_NEEDED: Final = _COLUMNS.keys() - {"translations"}  # older records have no translations
 LAYOUT: Final = Layout(
     device="documents",
     scan="",
@@ -49,58 +50,59 @@ LAYOUT: Final = Layout(
 
 
 class StoredDocument(msgspec.Struct, frozen=True, kw_only=True):
-    """A document with what the journal knows of it."""
+    """A document with its metadata from the journal."""
 
-    position: Position  # (epoch, number): what people call it by
+    position: Position  # (epoch, number) of the record; the basis of the ID that users see
     document: Document
-    label: str = ""  # what it is, in words that may be shown: `ADT^A01 from LAB`, never a patient's data
-    source: str = ""  # where it came from, as configured
-    file_name: str = ""  # where it came as a file; may be a patient's name
-    origin: Position | None = None  # where it was stored first, if this one was sent again or put aside
-    fields: dict[str, str] = {}  # what it was routed by; may be a patient's data
+    label: str = ""  # a description that is safe to display, such as `ADT^A01 from LAB`; never patient data
+    source: str = ""  # the configured name of its source
+    file_name: str = ""  # if it arrived as a file; may contain a patient's name
+    # position of the original record, if this is a resent or dead-lettered copy
+    origin: Position | None = None
+    fields: dict[str, str] = {}  # the fields used for routing; may be patient data
     destinations: tuple[str, ...] = ()
-    note: str = ""  # why it is where it is: what the destination said when it refused it
-    translations: Mapping[str, Translation] = {}  # by destination, where something else is sent
+    note: str = ""  # why it is in this queue, such as the destination's rejection reason
+    translations: Mapping[str, Translation] = {}  # by destination, if map output is sent instead
 
     @property
     def id(self) -> Position:
-        """What people call it by, however often it is sent."""
+        """The ID that users see, which stays the same when the document is resent."""
         return self.origin or self.position
 
     def __repr__(self) -> str:
-        """Without its fields: they are never logged, as the document itself."""
+        """Omit the fields, which must never be logged, like the document's content."""
         return f"StoredDocument({self.position[0]}/{self.position[1]}, {self.document!r}, {self.label!r})"
 
 
 def id_text(position: Position) -> str:
-    """`1766512345/41`, as people type it."""
+    """Format a position as a document ID, such as `1766512345/41`."""
     return f"{position[0]}/{position[1]}"
 
 
 def id_of(text: str) -> Position:
-    """The way back. Raises `ValueError`, for people."""
+    """Parse a document ID into a position. Raises `ValueError` with a user-facing message."""
     epoch, slash, number = text.partition("/")
     if not (slash and text.isascii() and epoch.isdigit() and number.isdigit() and len(text) < 40):
-        raise ValueError(f"found {text!r}, expected the id of a document, such as 1766512345/41")
+        raise ValueError(f"found {text!r}, expected a document ID, such as 1766512345/41")
     return int(epoch), int(number)
 
 
 def check_name(destination: str) -> str:
-    """The name of a destination as it is stored. Raises `ConfigError`."""
+    """Validate a destination name for use in stream names, and return it. Raises `ConfigError`."""
     if not destination.strip() or not destination.isprintable() or set(destination) & set(",()"):
         raise ConfigError(
-            f"destination {destination!r}: expected a name without commas, brackets and control characters"
+            f"destination {destination!r}: expected a name without commas, parentheses or control characters"
         )
     return destination
 
 
 def stream_of(destinations: Iterable[str]) -> str:
-    """The stream of what goes to all of these."""
+    """Return the stream name for documents that go to all of these destinations."""
     return _SEPARATOR.join(sorted(set(destinations))) or NOWHERE
 
 
 def destinations_of(stream: str) -> tuple[str, ...]:
-    """The way back."""
+    """Return the destinations in a stream name; the inverse of `stream_of`."""
     return () if stream == NOWHERE else tuple(stream.split(_SEPARATOR))
 
 
@@ -120,7 +122,7 @@ def to_batch(
     monotonic_ns: int,
     is_clock_synchronised: bool,
 ) -> Batch:
-    """A document as the journal takes it."""
+    """Convert a document to a batch for the journal."""
     document, position = stored.document, stored.position
     return Batch(
         layout=LAYOUT,
@@ -146,31 +148,31 @@ def to_batch(
 
 
 def from_record(record: Record) -> StoredDocument:
-    """The way back. Raises `ValueError` where the record is no document."""
+    """Convert a journal record to a document. Raises `ValueError` if the record is not a document."""
     batch = record.batch
     index = batch.layout.index
     if batch.layout.device != LAYOUT.device or (index is not LAYOUT.index and not index.keys() >= _NEEDED):
         raise ValueError("found a record of values, expected a document")
-    said = dict(zip(index, batch.values, strict=True))
-    data, digest = said["data"], str(said["digest"])
-    translations = str(said.get("translations") or "")
+    columns = dict(zip(index, batch.values, strict=True))
+    data, digest = columns["data"], str(columns["digest"])
+    translations = str(columns.get("translations") or "")
     received_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
     return StoredDocument(
         position=record.position,
         document=Document(
-            type=str(said["type"]),
+            type=str(columns["type"]),
             digest=digest,
-            size_bytes=size if isinstance(size := said["size"], int) else 0,
+            size_bytes=size if isinstance(size := columns["size"], int) else 0,
             data=data if isinstance(data, bytes) else None,
             spool="" if isinstance(data, bytes) else digest,
             received_ns=received_ns,
         ),
-        label=str(said["label"]),
-        source=str(said["source"]),
-        file_name=str(said["file"]),
-        origin=id_of(str(said["origin"])) if said["origin"] else None,
-        fields=msgspec.json.decode(str(said["fields"]), type=dict[str, str]) if said["fields"] else {},
+        label=str(columns["label"]),
+        source=str(columns["source"]),
+        file_name=str(columns["file"]),
+        origin=id_of(str(columns["origin"])) if columns["origin"] else None,
+        fields=msgspec.json.decode(str(columns["fields"]), type=dict[str, str]) if columns["fields"] else {},
         destinations=destinations_of(record.stream),
-        note=str(said["note"]),
+        note=str(columns["note"]),
         translations=msgspec.json.decode(translations, type=dict[str, Translation]) if translations else {},
     )

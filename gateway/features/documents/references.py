@@ -1,4 +1,4 @@
-"""Which objects of the spool the records of the journal name, and the last record that names each."""
+"""Tracks which spool objects the journal's records reference, and the last record that references each."""
 
 from __future__ import annotations
 
@@ -19,28 +19,32 @@ from gateway.disk.whole import WholeFile
 
 
 class Reference(msgspec.Struct, array_like=True, frozen=True):
-    """One object."""
+    """A reference to one spool object."""
 
     digest: str
-    position: Position  # of the last record that names it
+    position: Position  # of the last record that references the object
     size_bytes: int
 
 
 class _Saved(msgspec.Struct, array_like=True, frozen=True):
-    upto: Position  # records behind it are not taken into account
+    upto: Position  # later records are not included
     references: tuple[Reference, ...]
 
 
 class References:
-    """For the owner's thread. It is saved now and then: a start reads the records behind the last save."""
+    """The referenced spool objects. For use on the owner's thread.
+
+    The list is saved periodically. At startup, the records after the last save are read to complete it.
+    """
 
     def __init__(self, path: Path, filesystem: FileSystem) -> None:
         self._file: Final = WholeFile(filesystem, path)
-        self._known: OrderedDict[str, tuple[Reference, int]] = OrderedDict()  # by position; index of segment
-        self._bytes: Counter[int] = Counter()  # by index of the segment
+        # digest → (reference, segment index), in order of position
+        self._known: OrderedDict[str, tuple[Reference, int]] = OrderedDict()
+        self._bytes: Counter[int] = Counter()  # referenced bytes by segment index
         self._total_bytes = 0
         self.room_bytes = 0  # see `ReferencedFiles`
-        self.leaving_bytes = 0  # as above
+        self.leaving_bytes = 0  # see `ReferencedFiles`
 
     def __contains__(self, digest: object) -> bool:
         return digest in self._known
@@ -49,11 +53,11 @@ class References:
         return len(self._known)
 
     def digests(self) -> set[str]:
-        """Of all of them."""
+        """Return the digests of all referenced objects."""
         return set(self._known)
 
     def read(self, segments: Sequence[Segment]) -> Position:
-        """What was saved; the position up to which that is complete. Blocking."""
+        """Load the saved references, and return the position up to which they are complete. Blocks."""
         try:
             data = self._file.read()
             saved = None if data is None else msgspec.msgpack.decode(data, type=_Saved)
@@ -62,14 +66,14 @@ class References:
         if saved is None:
             return (0, 0)
         lasts = [segment.last for segment in segments]
-        for one in saved.references:
-            place = bisect_left(lasts, one.position)
-            if place < len(segments) and one.position > segments[0].after:
-                self._add(one, segments[place].index)
+        for reference in saved.references:
+            offset = bisect_left(lasts, reference.position)
+            if offset < len(segments) and reference.position > segments[0].after:
+                self._add(reference, segments[offset].index)
         return saved.upto
 
     def add(self, document: Document, position: Position, segment: Segment) -> None:
-        """A record names this object; positions rise."""
+        """Record that the record at `position` references this document's object. Positions must increase."""
         self._add(Reference(document.digest, position, document.size_bytes), segment.index)
 
     def _add(self, reference: Reference, index: int) -> None:
@@ -79,35 +83,42 @@ class References:
         self._total_bytes += reference.size_bytes
 
     def _forget(self, digest: str) -> None:
-        known = self._known.pop(digest, None)
-        if known is not None:
-            reference, index = known
+        entry = self._known.pop(digest, None)
+        if entry is not None:
+            reference, index = entry
             self._bytes[index] -= reference.size_bytes
             self._total_bytes -= reference.size_bytes
 
     def release(self, upto: Position) -> list[Reference]:
-        """Records up to there are gone: what only they named."""
-        found = []
+        """Remove and return the references whose last record is at or before `upto`, which has
+        been deleted.
+        """
+        released = []
         for reference, _ in self._known.values():
             if reference.position > upto:
                 break
-            found.append(reference)
-        for reference in found:
+            released.append(reference)
+        for reference in released:
             self._forget(reference.digest)
-        return found
+        return released
 
     def save(self, upto: Position) -> bytes:
-        """What `write` puts on disk once the records up to here are there."""
-        return msgspec.msgpack.encode(_Saved(upto, tuple([one for one, _ in self._known.values()])))
+        """Serialise the references.
+
+        Pass the result to `write` once the records up to `upto` are committed.
+        """
+        return msgspec.msgpack.encode(
+            _Saved(upto, tuple([reference for reference, _ in self._known.values()]))
+        )
 
     def write(self, data: bytes) -> None:
-        """Blocking. Raises `StorageError`."""
+        """Write serialised references to the file. Blocks. Raises `StorageError`."""
         self._file.write(data)
 
     def total_bytes(self) -> int:
-        """See `ReferencedFiles`."""
+        """Return the total size of the referenced objects. See `ReferencedFiles`."""
         return self._total_bytes
 
     def bytes_with(self, segment: Segment) -> int:
-        """See `ReferencedFiles`."""
+        """Return the size of the objects whose last reference is in `segment`. See `ReferencedFiles`."""
         return self._bytes[segment.index]

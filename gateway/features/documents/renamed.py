@@ -1,4 +1,6 @@
-"""Gives a restored destination the documents that were accepted while it had another name."""
+"""Moves documents that were accepted under a destination's new name back to it when its old
+name is restored.
+"""
 
 from __future__ import annotations
 
@@ -19,15 +21,15 @@ from gateway.features.documents.sender import committed
 
 _log = logging.getLogger("gateway.documents")
 
-_CHUNK: Final = 64  # documents that are read before they are moved
+_CHUNK: Final = 64  # documents read per batch before they are moved
 
 
 class Rename(msgspec.Struct, frozen=True, kw_only=True):
-    """A destination that took the place of another one in the routes."""
+    """A destination that replaced another one in the routes."""
 
     old: str
     new: str
-    since: Position  # the end of the journal at that time
+    since: Position  # the end of the journal at the time of the rename
 
 
 def find_renames(before: Mapping[str, object], now: Mapping[str, object], *, since: Position) -> list[Rename]:
@@ -38,16 +40,20 @@ def find_renames(before: Mapping[str, object], now: Mapping[str, object], *, sin
         for new in now.keys() - before.keys()
         if before[old] == now[new]
     ]
-    olds, news = [old for old, _ in pairs], [new for _, new in pairs]
+    old_names, new_names = [old for old, _ in pairs], [new for _, new in pairs]
     return [
-        Rename(old=old, new=new, since=since) for old, new in pairs if olds.count(old) == news.count(new) == 1
+        Rename(old=old, new=new, since=since)
+        for old, new in pairs
+        if old_names.count(old) == new_names.count(new) == 1
     ]
 
 
 async def move_back(service: DocumentService, rename: Rename) -> None:
-    """Move what was accepted since the rename to the old name, in order. The new name must have no sender.
+    """Move the documents accepted since the rename to the old name, in order.
 
-    It also moves what arrives meanwhile. After a storage error the rest stays where it is.
+    The new name must have no sender.
+
+    Documents that arrive in the meantime are moved too. After a storage error, the rest stay where they are.
     """
     store, worker = service.opened()
     queue, count = store.queues[rename.new], 0
@@ -63,7 +69,7 @@ async def move_back(service: DocumentService, rename: Rename) -> None:
     try:
         while True:
             expected = queue.waiting
-            await committed(store.journal.save_cursors(LANE), store)  # only that can be read
+            await committed(store.journal.save_cursors(LANE), store)  # only committed records can be read
             movable = filter(is_movable, queue.each_waiting())
             while chunk := await worker.run(partial(read, movable)):
                 for delivery in chunk:

@@ -1,4 +1,6 @@
-"""Recognises documents that a sender repeats, so that only the destinations that lack them get them again."""
+"""Detects documents that a sender resends, so that only the destinations that lack them
+receive them again.
+"""
 
 from __future__ import annotations
 
@@ -9,36 +11,38 @@ from gateway.core.document import Document
 from gateway.disk.record import Position
 from gateway.features.documents.records import REFUSED, destinations_of, stream_of
 
-KNOWN_MAX: Final = 10_000  # documents remembered; an older one is stored again
+KNOWN_MAX: Final = 10_000  # documents remembered; a duplicate of an older one is stored again
 
 
 class Repetitions:
-    """The most recent records of the journal, by content and destinations.
+    """The most recent records of the journal, indexed by content and destinations.
 
-    A refusal is a record for the queue `NAME (refused)`. It is remembered until the next record with the same
-    content for `NAME`. It is newer than the record that was refused, so it is never evicted first.
+    A rejection is a record for the queue `NAME (refused)`. It is remembered until the next record with the
+    same content for `NAME`. It is newer than the rejected record, so it is never evicted first.
     """
 
     def __init__(self) -> None:
-        self.count = 0  # recognised since start
+        self.count = 0  # duplicates detected since the start
         # (digest, stream) → (time of arrival, position), oldest first
         self._known: dict[tuple[str, str], tuple[int, Position]] = {}
 
     def missing_at(
         self, document: Document, stream: str, *, within_ns: int, now_ns: int
     ) -> tuple[str, ...] | None:
-        """Return the destinations that refused or discarded a repeated document; None if it is new."""
-        known = self._known.get((document.digest, stream))
-        if known is None or not 0 <= now_ns - known[0] < within_ns:
+        """Return the destinations that rejected or discarded a repeated document, or None if the document is
+        new.
+        """
+        entry = self._known.get((document.digest, stream))
+        if entry is None or not 0 <= now_ns - entry[0] < within_ns:
             return None
         names = tuple(
-            one for one in destinations_of(stream) if (document.digest, one + REFUSED) in self._known
+            name for name in destinations_of(stream) if (document.digest, name + REFUSED) in self._known
         )
         self.count += not names
         return names
 
     def is_missing(self, digest: str, names: Iterable[str]) -> bool:
-        """Return whether one of these destinations refused or discarded a document, and still lacks it."""
+        """Return whether one of these destinations rejected or discarded a document and still lacks it."""
         return any((digest, name + REFUSED) in self._known for name in names)
 
     def add(self, document: Document, names: tuple[str, ...], position: Position) -> None:
@@ -48,18 +52,18 @@ class Repetitions:
         self._remember((document.digest, stream_of(names)), (document.received_ns, position))
 
     def discard(self, name: str, is_discarded: Callable[[Position], bool]) -> None:
-        """Note that a destination will never get the records at some positions."""
+        """Record that a destination will never receive the records at some positions."""
         latest = {
-            digest: known
-            for (digest, stream), known in self._known.items()
+            digest: entry
+            for (digest, stream), entry in self._known.items()
             if name in destinations_of(stream)
         }
-        for digest, known in latest.items():
-            if is_discarded(known[1]):
-                self._remember((digest, name + REFUSED), known)
+        for digest, entry in latest.items():
+            if is_discarded(entry[1]):
+                self._remember((digest, name + REFUSED), entry)
 
-    def _remember(self, key: tuple[str, str], known: tuple[int, Position]) -> None:
+    def _remember(self, key: tuple[str, str], entry: tuple[int, Position]) -> None:
         self._known.pop(key, None)
-        self._known[key] = known
+        self._known[key] = entry
         if len(self._known) > KNOWN_MAX:
             del self._known[next(iter(self._known))]

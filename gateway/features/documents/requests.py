@@ -1,4 +1,6 @@
-"""What people ask of the documents: to list them, and to have something done."""
+"""Handles user requests for documents: lists, content and queue actions, with permission checks
+and auditing.
+"""
 
 from __future__ import annotations
 
@@ -34,11 +36,11 @@ from gateway.features.documents.search import DocumentQuery
 from gateway.features.documents.translation import Translation
 from gateway.features.documents.views import document_view, list_view
 
-LOADING_MAX: Final = 1000  # originals that people load now
-READERS_MAX: Final = 16  # for places that people searched last
+LOADING_MAX: Final = 1000  # concurrent downloads of originals that are tracked
+READERS_MAX: Final = 16  # cached field readers for recently searched field paths
 NO_RIGHT: Final = (
-    "to look into documents is a right of its own, which no role includes: an administrator gives it to a"
-    " user on the page Users, or with `gateway user allow NAME documents`"
+    "reading documents requires a separate permission that no role includes: an administrator grants it on "
+    "the Users page, or with `gateway user allow NAME documents`"
 )
 
 
@@ -58,10 +60,11 @@ class DocumentRequests:
         readers: Callable[[], Collection[str]],
         refusals: Callable[[str], Iterable[DocumentRefusal]],
     ) -> None:
-        """`types`: who can look into documents; `in_use`: types that sources have now.
+        """`types` has the parser of each document type; `in_use` returns the types that current sources have.
 
-        `places(source, type)`: where today's routes look into such documents. `readers`: users who may look
-        at their content. `refusals(id)`: what destinations said of a document; it blocks.
+        `places(source, type)` returns the field paths that the current routes read. `readers` returns the
+        users who may read content. `refusals(id)` returns the destinations' rejection responses for a
+        document; it blocks.
         """
         self._refusals: Final = refusals
         self._readers_now: Final = readers
@@ -73,11 +76,12 @@ class DocumentRequests:
         self._audit: Final = audit
         self._types: Final = types
         self._in_use: Final = in_use
-        self._loading: Final[dict[tuple[Position, str, str], int]] = {}  # where the next part begins
+        # offset of the next chunk of each download
+        self._loading: Final[dict[tuple[Position, str, str], int]] = {}
         self._reader_of: Final = functools.lru_cache(READERS_MAX)(self._make_reader)
 
     async def list(self, query: DocumentQuery, limit: int, *, by: str) -> DocumentList:
-        """As `DocumentsSource.list`."""
+        """List the matching documents. See `DocumentsSource.list`."""
         self._check_places(query)
         if query.where:
             await self._audit.write_search(query, by=by)
@@ -86,21 +90,21 @@ class DocumentRequests:
     async def page(
         self, query: DocumentQuery, limit: int, *, by: str, peer: str, may_look: bool
     ) -> DocumentPage:
-        """As `PassingDocuments.page`."""
+        """Return a page of matching documents. See `PassingDocuments.page`."""
         self._check_places(query)
         if query.where:
             await self._audit.write_search(query, by=by, peer=peer, outcome="asked" if may_look else "failed")
             if not may_look:
                 raise ContentForbidden(NO_RIGHT)
-        found, has_more = await self._operations.page(query, limit=limit)
+        matches, has_more = await self._operations.page(query, limit=limit)
         return DocumentPage(
-            documents=tuple(map(document_view, found)), next=id_text(found[-1].id) if has_more else None
+            documents=tuple(map(document_view, matches)), next=id_text(matches[-1].id) if has_more else None
         )
 
     async def readable(self, request: ContentRequest, *, may_look: bool) -> DocumentContent:
-        """As `PassingDocuments.readable`."""
+        """Return a document in readable form. See `PassingDocuments.readable`."""
         await self._judge(request, may_look=may_look)
-        found = await self._operations.one(request.id)
+        entry = await self._operations.one(request.id)
 
         def show(document: Document, load: Load) -> Readable:
             kind = self._types.get(document.type)
@@ -108,18 +112,21 @@ class DocumentRequests:
             most = head.head_bytes if isinstance(head, HeadedKind) else DOCUMENT_BYTES_MAX
             return readable(kind, load(most), is_whole=document.size_bytes <= most)
 
-        def said(_document: Document, _load: Load) -> tuple[DocumentRefusal, ...]:
-            return tuple(self._refusals(id_text(found.id)))
+        def read_rejections(_document: Document, _load: Load) -> tuple[DocumentRefusal, ...]:
+            return tuple(self._refusals(id_text(entry.id)))
 
-        shown = await self._operations.look_into(found, show)
-        refusals = await self._operations.look_into(found, said)
+        formatted = await self._operations.look_into(entry, show)
+        rejections = await self._operations.look_into(entry, read_rejections)
         await self._audit.write_look(request, "done")
         return DocumentContent(
-            document=document_view(found), refusals=refusals, **msgspec.structs.asdict(shown)
+            document=document_view(entry), refusals=rejections, **msgspec.structs.asdict(formatted)
         )
 
     async def original(self, request: ContentRequest, *, may_look: bool, begin: int = 0) -> tuple[bytes, int]:
-        """As `PassingDocuments.original`. Parts that follow each other are one look."""
+        """Return a chunk of a document; see `PassingDocuments.original`.
+
+        Consecutive chunks are audited as one access.
+        """
         await self._judge(request, may_look=may_look)
         data, size = await self._operations.part(request.id, begin)
         loading = request.id, request.by, request.peer
@@ -127,32 +134,33 @@ class DocumentRequests:
             await self._audit.write_look(request, "done")
         if begin + len(data) < size:
             self._loading[loading] = begin + len(data)
-            if len(self._loading) > LOADING_MAX:  # the next part of the oldest one is a look of its own
+            # the evicted download's next chunk is audited as a new access
+            if len(self._loading) > LOADING_MAX:
                 del self._loading[next(iter(self._loading))]
         return data, size
 
     async def _judge(self, request: ContentRequest, *, may_look: bool) -> None:
         if not may_look:
-            await self._audit.write_look(request, "failed", reason="has no right to look at documents")
+            await self._audit.write_look(request, "failed", reason="no permission to read documents")
             raise ContentForbidden(NO_RIGHT)
 
     async def _written_down(self, request: ContentRequest) -> bytes:
-        """A document leaves once its line is on disk."""
-        found = await self._operations.content(request.id)
+        """Return a document's content once the audit record of the access is on disk."""
+        content = await self._operations.content(request.id)
         await self._audit.write_look(request, "done")
-        return found
+        return content
 
     async def content(self, request: ContentRequest) -> bytes:
-        """As `DocumentsSource.content`. That somebody asked who may not is written down, too."""
+        """Return a document's content; see `DocumentsSource.content`. A denied request is audited too."""
         if request.reader not in self._readers_now():
-            where = "`documents: readers` in the configuration"
-            reason = f"{request.reader} may not look at documents, expected a user of {where}"
+            setting = "`documents: readers` in the configuration"
+            reason = f"{request.reader} is not allowed to read documents, expected a user listed in {setting}"
             await self._audit.write_look(request, "failed", reason=reason)
             raise ContentForbidden(reason)
         return await self._written_down(request)
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
-        """As `DocumentsSource.execute`."""
+        """Audit and execute a queue action. See `DocumentsSource.execute`."""
         self._check_places(request.query)
         await self._audit.write(request, "asked")
         try:
@@ -163,79 +171,87 @@ class DocumentRequests:
         await self._audit.write(request, "done", documents=result.documents)
         return result
 
-    # Text in documents
+    # Searching document content
 
     def _check_places(self, query: DocumentQuery) -> None:
-        """A place that no type of documents has would find nothing, without a word."""
-        known = [self._types[type_] for type_ in sorted(self._in_use()) if type_ in self._types]
-        for place in query.where:
-            if not known:
-                raise ValueError(f"found {place!r}, but no source says what `type` its documents are")
-            if all(_reader(kind, [place]) is None for kind in known):
-                compile_place(known[0], place)  # says what it expects
+        """Raise `ValueError` for a field path that is invalid for every type in use, since it would silently
+        match nothing.
+        """
+        kinds = [self._types[type_] for type_ in sorted(self._in_use()) if type_ in self._types]
+        for field_path in query.where:
+            if not kinds:
+                raise ValueError(f"found {field_path!r}, but no source specifies the `type` of its documents")
+            if all(_reader(kind, [field_path]) is None for kind in kinds):
+                compile_place(kinds[0], field_path)  # raises an error that describes the expected syntax
 
-    def _look(self, stored: StoredDocument, places: frozenset[str]) -> Mapping[str, str]:
-        """Text at places that somebody searches for. Blocking."""
-        if places <= stored.fields.keys():
+    def _look(self, stored: StoredDocument, field_paths: frozenset[str]) -> Mapping[str, str]:
+        """Return a document's texts at the given field paths. Blocks."""
+        if field_paths <= stored.fields.keys():
             return stored.fields
         document = stored.document
-        reader = self._reader_of(document.type, places)
+        reader = self._reader_of(document.type, field_paths)
         if reader is None:
             return {}
         try:
             return reader.read(document, functools.partial(self._load, stored))[1]
-        except (ValueError, StorageError):  # it is not what it is said to be, and has no such text
+        except (ValueError, StorageError):  # an unreadable document has no such fields
             return {}
 
-    def _make_reader(self, type_: str, places: frozenset[str]) -> FieldReader | None:
-        return _reader(self._types.get(type_), places)
+    def _make_reader(self, type_: str, field_paths: frozenset[str]) -> FieldReader | None:
+        return _reader(self._types.get(type_), field_paths)
 
-    def _load(self, stored: StoredDocument, most: int = 0) -> bytes:
+    def _load(self, stored: StoredDocument, max_bytes: int = 0) -> bytes:
         store, _ = self._service.opened()
-        return store.spool.read(stored.document, most)
+        return store.spool.read(stored.document, max_bytes)
 
     def _translate(self, stored: StoredDocument, destination: str) -> Translation | None:
-        """What today's routes send of a document there. Blocking."""
+        """Return what the current routes would send to a destination for this document. Blocks."""
         fields = self._look(stored, self._places(stored.source, stored.document.type))
         unfit = self._translations.unfit(stored.document, functools.partial(self._load, stored))
         return self._service.translation(stored, destination, fields, unfit=unfit)
 
 
-def _reader(kind: DocumentKind | None, places: Iterable[str]) -> FieldReader | None:
+def _reader(kind: DocumentKind | None, field_paths: Iterable[str]) -> FieldReader | None:
     try:
-        return None if kind is None else FieldReader(kind, places)
-    except ValueError:  # places of another type
+        return None if kind is None else FieldReader(kind, field_paths)
+    except ValueError:  # the field paths belong to another type
         return None
 
 
 async def _execute(operations: DocumentOperations, request: DocumentRequest) -> DocumentsDone:
     name, ids = request.destination, request.query.ids
-    by = request.by.removeprefix("user:")  # as the audit has users of the gateway
+    by = request.by.removeprefix("user:")  # the audit log's prefix for gateway users
     match request.action:
         case "hold":
             await operations.hold(name, f"{request.why or 'no reason given'} ({by})")
-            return DocumentsDone(done=f"{name} is held: nothing is sent there until it is released")
+            return DocumentsDone(done=f"{name} is held: nothing is sent to it until it is released")
         case "release":
             await operations.release(name)
             return DocumentsDone(done=f"{name} is released")
         case "aside":
-            why = f": {request.why}" if request.why else ""
-            stored = await operations.set_aside(name, f"put aside by {by}{why}")
-            said = f"{id_text(stored.id)} {stored.label}".rstrip()
-            return DocumentsDone(done=f"{said} is put aside, {name} goes on", documents=1)
+            reason_suffix = f": {request.why}" if request.why else ""
+            stored = await operations.set_aside(name, f"dead-lettered by {by}{reason_suffix}")
+            description = f"{id_text(stored.id)} {stored.label}".rstrip()
+            return DocumentsDone(
+                done=f"{description} was dead-lettered, delivery to {name} continues", documents=1
+            )
         case "replay":
             count = await operations.replay(name, request.query)
-            return DocumentsDone(done=f"{_documents(count)} to {name} again", documents=count)
+            return DocumentsDone(done=f"{_documents(count)} requeued for {name}", documents=count)
         case "retry":
             count = await operations.retry(name, ids)
-            return DocumentsDone(done=f"{_documents(count)} to {name} again", documents=count)
+            return DocumentsDone(done=f"{_documents(count)} requeued for {name}", documents=count)
         case "delete":
             count = await operations.delete(name, ids)
-            return DocumentsDone(done=f"given up for {name}: {count} that it had refused", documents=count)
+            return DocumentsDone(
+                done=f"dead-lettered documents discarded for {name}: {count}", documents=count
+            )
         case "forget":
             count = await operations.forget(name)
-            return DocumentsDone(done=f"{name} is forgotten; {count} waited for it", documents=count)
+            return DocumentsDone(
+                done=f"queue of {name} discarded; waiting documents: {count}", documents=count
+            )
 
 
 def _documents(count: int) -> str:
-    return "1 document goes" if count == 1 else f"{count} documents go"
+    return "1 document" if count == 1 else f"{count} documents"

@@ -1,4 +1,4 @@
-"""Sends the documents of a rolled-back trial to the destinations that its routes left out."""
+"""After a rollback, sends the documents accepted in the meantime to the destinations that they missed."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from gateway.features.documents.translation import Translation
 
 T = TypeVar("T")
 RouteStored: TypeAlias = Callable[[DocumentStore, StoredDocument], Mapping[str, Translation]]
-"""Returns what the restored routes send to each destination. May block."""
+"""A function that returns what the restored routes send to each destination. May block."""
 
 _log = logging.getLogger("gateway.documents")
 
-_CHUNK: Final = 64  # documents that are read before they are stored
+_CHUNK: Final = 64  # documents read per batch before they are stored
 _PASSES: Final = 10  # a fast sender must not delay the rollback forever
 
 
@@ -32,13 +32,19 @@ def next_chunk(items: Iterator[T]) -> list[T]:
 
 
 def _is_original(stored: StoredDocument) -> bool:
-    """Return whether routes chose its destinations. A copy names only the one that lacked it."""
-    is_aside = any(name.endswith(REFUSED) for name in stored.destinations)
-    return stored.origin is None and stored.note != TAKEN_OVER and not is_aside
+    """Return whether routes chose the record's destinations.
+
+    A copy lists only the destination that lacked it.
+    """
+    is_dead_letter = any(name.endswith(REFUSED) for name in stored.destinations)
+    return stored.origin is None and stored.note != TAKEN_OVER and not is_dead_letter
 
 
 class Rerouting:
-    """No destination gets a document twice, so this can be repeated after a crash."""
+    """Reroutes documents by the restored routes.
+
+    No destination gets one twice, so it can be repeated after a crash.
+    """
 
     def __init__(
         self,
@@ -49,7 +55,10 @@ class Rerouting:
         restored: Collection[str],
         undone: Collection[Rename],
     ) -> None:
-        """`restored` has the destination names. Each needs a queue, and no other may have a sender."""
+        """`restored` has the names of the restored destinations.
+
+        Each needs a queue, and no other may have a sender.
+        """
         self._service: Final = service
         self._route: Final = route
         self._after = after
@@ -57,13 +66,16 @@ class Rerouting:
         self._old_names: Final = {rename.new: rename.old for rename in undone}
 
     async def catch_up(self) -> None:
-        """Route what was accepted so far, and what arrives meanwhile. Raises `StorageError`."""
+        """Route the documents accepted so far, and those that arrive in the meantime.
+
+        Raises `StorageError`.
+        """
         store, _ = self._service.opened()
         for _ in range(_PASSES):
             end = store.journal.end(LANE)
             if end <= self._after:
                 return
-            await committed(store.journal.save_cursors(LANE), store)  # only that can be read
+            await committed(store.journal.save_cursors(LANE), store)  # only committed records can be read
             await self._route_up_to(end)
             self._after = end
 
@@ -81,7 +93,7 @@ class Rerouting:
                         f"gateway documents replay {name} {id_text(stored.id)}" for name in translations
                     ]
                     _log.warning(
-                        "a document of the trial is not routed again: a removed destination already has it",
+                        "document not rerouted after the rollback: a removed destination already has it",
                         extra={"removed": ", ".join(removed), "to_send_it": "; ".join(commands)},
                     )
                     continue
@@ -99,7 +111,8 @@ class Rerouting:
                         store.queues[name].acknowledge(delivery, has_arrived=False)
         if count:
             _log.warning(
-                "documents of the trial were routed by the restored routes", extra={"documents": count}
+                "documents were rerouted by the restored routes after the rollback",
+                extra={"documents": count},
             )
 
     def _name_of(self, queue: str) -> str:

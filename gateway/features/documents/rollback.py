@@ -1,4 +1,4 @@
-"""Lets the restored configuration deliver the documents that were accepted during a trial."""
+"""Lets a restored configuration deliver the documents accepted while a change was pending confirmation."""
 
 from __future__ import annotations
 
@@ -46,16 +46,16 @@ class Routed(msgspec.Struct, frozen=True, kw_only=True):
 
     def digests(self) -> Mapping[str, str]:
         """Return a digest of each destination's routes. Their patterns may be patient data."""
-        found = {destination.name: hashlib.sha256() for destination in self.destinations}
+        hashes = {destination.name: hashlib.sha256() for destination in self.destinations}
         for route in self.routes:
-            found[route.to[0]].update(
+            hashes[route.to[0]].update(
                 msgspec.json.encode(msgspec.structs.replace(route, to=()), order="sorted")
             )
-        return {name: digest.hexdigest() for name, digest in found.items()}
+        return {name: digest.hexdigest() for name, digest in hashes.items()}
 
 
 class StoredRouter:
-    """Routes stored documents by a section that need not be in use yet."""
+    """Routes stored documents according to a `documents` section that need not be active yet."""
 
     def __init__(
         self,
@@ -80,12 +80,12 @@ class StoredRouter:
         return translations
 
     def route(self, store: DocumentStore, stored: StoredDocument) -> Mapping[str, Translation]:
-        """As `RouteStored`. A document that the routes cannot parse goes nowhere."""
+        """Implement `RouteStored`. A document that the routes cannot parse goes to no destination."""
         document, load = stored.document, partial(store.spool.read, stored.document)
         try:
             _, fields = self._reader(stored.source, document.type).read(document, load)
             unfit = self._translations.unfit(document, load)
-        except ValueError:  # its text may have patient data
+        except ValueError:  # the error text may contain patient data
             _log.warning("the restored routes cannot parse a document", extra={"id": id_text(stored.id)})
             return {}
         return self._routes.destinations(
@@ -94,7 +94,7 @@ class StoredRouter:
 
 
 def journal_to_take_over(filesystem: FileSystem, state: Path, journal: str) -> str:
-    """Return the directory whose waiting documents this start takes over, or an empty string. Blocks."""
+    """Return the journal directory whose waiting documents this start imports, or an empty string. Blocks."""
     history = _read(WholeFile(filesystem, state / DOCUMENT_ROUTING))
     routing = history.to_take_over(journal, read_trials(filesystem, state))
     return "" if routing is None else routing.journal
@@ -104,12 +104,15 @@ def _read(file: WholeFile) -> RoutingHistory:
     try:
         return file.read_json(RoutingHistory, default=RoutingHistory())
     except StorageError as error:
-        _log.error("cannot read how documents were routed", extra={"reason": str(error)})
+        _log.error("cannot read the document routing history", extra={"reason": str(error)})
         return RoutingHistory()
 
 
 class DocumentRollback:
-    """Follows each change of the routes. A storage error becomes a warning, and the next start retries."""
+    """Tracks changes of the routes and reroutes documents after a rollback.
+
+    A storage error becomes a warning, and the next start retries.
+    """
 
     def __init__(self, *, journal: Path, state: Path, filesystem: FileSystem, clock: Clock) -> None:
         self._journal: Final = journal
@@ -118,25 +121,30 @@ class DocumentRollback:
         self._read_trials: Final = partial(read_trials, filesystem, state)
         self._history = RoutingHistory()
         self._stored = self._history
-        self.warnings: Final[dict[str, str]] = {}  # by what failed
+        self.warnings: Final[dict[str, str]] = {}  # by the step that failed
 
     async def start(self, service: DocumentService, routed: Routed) -> None:
-        """Call this before any source or sender runs."""
+        """Load the routing history and complete any pending rerouting.
+
+        Call this before any source or sender runs.
+        """
         store, worker = service.opened()
         history = self._stored = await worker.run(partial(_read, self._file))
         journal = str(await worker.run(self._journal.resolve))
         trials = await worker.run(self._read_trials)
-        own = history.current or Routing(journal=journal, routes=routed.digests())
+        current = history.current or Routing(journal=journal, routes=routed.digests())
         earlier, other = history.earlier, history.to_take_over(journal, trials)
-        if own.journal != journal:
+        if current.journal != journal:
             is_return = earlier is not None and earlier.journal == journal and not trials.open
-            own, earlier = (
-                earlier if earlier and is_return else own.moved_to(journal, store.journal.end(LANE)),
-                own,
+            current, earlier = (
+                earlier if earlier and is_return else current.moved_to(journal, store.journal.end(LANE)),
+                current,
             )
-        own = await self._follow(service, own, routed, trials)
+        current = await self._follow(service, current, routed, trials)
         is_pending = other is not None and not await self._take_over(service, other, routed, trials)
-        await self._save(worker, RoutingHistory(current=own, earlier=earlier, is_earlier_pending=is_pending))
+        await self._save(
+            worker, RoutingHistory(current=current, earlier=earlier, is_earlier_pending=is_pending)
+        )
 
     @contextlib.asynccontextmanager
     async def switching(self, service: DocumentService, routed: Routed) -> AsyncIterator[None]:
@@ -176,7 +184,7 @@ class DocumentRollback:
                 await rerouting.catch_up()
                 await committed(store.journal.save_cursors(LANE), store)
             except StorageError as error:
-                self._warn("reroute", "not all documents of the rolled-back change are routed again", error)
+                self._warn("reroute", "some documents of the rolled-back change were not rerouted", error)
         for rename in step.undone:
             if rename.new in store.queues:
                 await move_back(service, rename)
@@ -185,7 +193,7 @@ class DocumentRollback:
     async def _take_over(
         self, service: DocumentService, routing: Routing, routed: Routed, trials: Trials
     ) -> bool:
-        """Return whether nothing is left to take over."""
+        """Import the waiting documents of another journal, and return whether none are left to import."""
         directory, (store, worker) = Path(routing.journal), service.opened()
         other = DocumentService(directory, clock=self._clock, settings=store.settings)
         try:
@@ -199,13 +207,13 @@ class DocumentRollback:
                 store.configure(routed.destinations)
                 await other.stop()
         except (StorageError, OSError) as error:
-            self._warn("take over", f"documents still wait in {directory}", error)
+            self._warn("take over", f"documents are still waiting in {directory}", error)
             return False
         return after.trial is None or after.trial.id not in trials.rolled_back
 
-    def _warn(self, key: str, what: str, error: Exception) -> None:
-        self.warnings[key] = f"{what}: {error}; correct that and restart the gateway"
-        _log.error(what, extra={"reason": str(error)})
+    def _warn(self, key: str, message: str, error: Exception) -> None:
+        self.warnings[key] = f"{message}: {error}; fix this and restart the gateway"
+        _log.error(message, extra={"reason": str(error)})
 
     async def _save(self, worker: Worker, history: RoutingHistory) -> None:
         self._history = history
@@ -214,7 +222,7 @@ class DocumentRollback:
         try:
             await worker.run(partial(self._file.write, msgspec.json.encode(history)))
         except StorageError as error:
-            _log.error("cannot store how documents are routed", extra={"reason": str(error)})
+            _log.error("cannot save the document routing history", extra={"reason": str(error)})
         else:
             self._stored = history
 
@@ -227,5 +235,5 @@ def _rerouting(service: DocumentService, step: RoutingStep, routed: Routed) -> R
 
 
 def _after(step: RoutingStep, before: Routing, *, is_done: bool) -> Routing:
-    """Return what to record. An incomplete rerouting keeps its mark, so that it is retried."""
+    """Return the routing to record. An incomplete rerouting keeps its mark, so that it is retried."""
     return step.routing if is_done else msgspec.structs.replace(step.routing, trial=before.trial)

@@ -6,10 +6,10 @@ from gateway.features.documents.queue import DocumentQueue
 
 
 def has_room(queue: DocumentQueue, size_bytes: int) -> bool:
-    """Return whether the queue can take a document of this size.
+    """Return whether the queue can accept a document of this size.
 
-    An empty queue takes any document, because waiting would not help. A queue of refused documents does not
-    drain by itself, so it holds one oversized document in addition to its limit.
+    An empty queue accepts any document, because waiting would not help. A dead-letter queue does not drain
+    automatically, so it holds one oversized document in addition to its limit.
     """
     if not queue.waiting:
         return True
@@ -23,12 +23,14 @@ def has_room(queue: DocumentQueue, size_bytes: int) -> bool:
 def why_full(queue: DocumentQueue, size_bytes: int) -> str:
     """Explain why a document of this size does not fit, and what to do."""
     if queue.is_aside:
-        advice = "retry or delete the refused documents"
+        advice = "retry or delete the dead-lettered documents"
     elif size_bytes > queue.max_bytes:
-        advice = f"a document of {size_bytes} bytes has to wait until the queue is empty, or raise its `max`"
+        advice = (
+            f"a document of {size_bytes} bytes must wait until the queue is empty, unless you raise its `max`"
+        )
     else:
-        advice = "see why it takes none"
+        advice = "check why the destination is not accepting documents"
     return (
-        f"{queue.waiting} documents with {queue.waiting_bytes} bytes wait for {queue.name}, at"
-        f" most {queue.max_bytes} bytes may: {advice}"
+        f"{queue.waiting} documents ({queue.waiting_bytes} bytes) are waiting for {queue.name}, and the "
+        f"limit is {queue.max_bytes} bytes: {advice}"
     )

@@ -1,4 +1,4 @@
-"""The maps of routes at work: which documents they are for, and what is sent of one to a destination."""
+"""Applies the maps of routes: decides which documents they apply to, and produces the parts that are sent."""
 
 from __future__ import annotations
 
@@ -28,44 +28,54 @@ from gateway.pipeline.translate.document import DocumentTranslator, WrittenMessa
 
 
 class DocumentTranslations:
-    """Those of one configuration after the other."""
+    """The translators of the current configuration. `use` replaces them when the configuration changes."""
 
     def __init__(self, types: Mapping[str, DocumentKind]) -> None:
-        """`types`: who can look into documents."""
+        """`types` has the parser of each document type."""
         self._types: Final = types
         self._translators: dict[str, DocumentTranslator] = {}
         self._zones = SourceZones({})
-        self._worker: Worker | None = None  # until something is translated
+        self._worker: Worker | None = None  # None until the first translation
 
     def __bool__(self) -> bool:
         return bool(self._translators)
 
     def use(self, section: DocumentsSpec, patients: AssignedPatients | None) -> None:
-        """The maps that its routes name. `patients`: who knows whose values devices measure."""
+        """Switch to the maps that this section's routes name.
+
+        `patients` has the assignment of devices to patients.
+        """
         self._zones = SourceZones(section.sources)
         self._translators = {
             name: document_translator(
-                one, gateway=section.gateway, site=section.site, patients=patients, systems=section.systems
+                document_map,
+                gateway=section.gateway,
+                site=section.site,
+                patients=patients,
+                systems=section.systems,
             )
-            for name, one in section.maps.items()
+            for name, document_map in section.maps.items()
         }
 
     def warning(self, source: str) -> str:
-        """As `SourceZones.warning`."""
+        """Return a source's warning about a missing time zone. See `SourceZones.warning`."""
         return self._zones.warning(source)
 
     def unfit(
         self, document: Document, load: Callable[[int], bytes], *, names: Iterable[str] | None = None
     ) -> frozenset[str]:
-        """Which of the maps are for other documents. Blocking where the document is in the spool."""
-        wanted = self._translators if names is None else names
-        return unfit(document, [(name, self._translators[name]) for name in wanted], load)
+        """Return the names of the maps that do not apply to this document.
+
+        Blocks if the document is in the spool.
+        """
+        candidates = self._translators if names is None else names
+        return unfit(document, [(name, self._translators[name]) for name in candidates], load)
 
     def check_size(self, document: Document, load: Callable[[int], bytes], maps: Sequence[str]) -> None:
-        """Raise `ValueError` if all of `maps` would refuse the document for its size. May block."""
+        """Raise `ValueError` if all of `maps` would reject the document because of its size. May block."""
         translators, reasons = self._translators, []
         for name in dict.fromkeys(maps):
-            if name not in translators:  # the document itself is sent
+            if name not in translators:  # the document is sent unchanged
                 return
             try:
                 translators[name].check_size(document, load)
@@ -84,7 +94,10 @@ class DocumentTranslations:
         *,
         needs_topic: bool = True,
     ) -> dict[int, OutgoingDocument]:
-        """What is to be sent, by number. `chunks()`: the document. Raises as `translation.written`."""
+        """Translate a document and return the parts to send, by part number.
+
+        `chunks()` yields the document's content. Raises the same errors as `translation.written`.
+        """
         if self._worker is None:
             self._worker = Worker("documents-maps")
         return await self._worker.run(
@@ -92,7 +105,7 @@ class DocumentTranslations:
         )
 
     def close(self) -> None:
-        """Once nothing is sent any more."""
+        """Stop the worker thread. Call this after all sending has ended."""
         if self._worker is not None:
             self._worker.close()
             self._worker = None
@@ -116,49 +129,58 @@ class DocumentTranslations:
             return b"".join(parts)  # unlike other copies, a large join releases the GIL
 
         zone = self._zones.of(stored.source)
-        found = written(stored.document, translation, translators, load, zone, needs_topic=needs_topic)
-        return {number: self._outgoing(stored, number, one, chunks) for number, one in found.items()}
+        messages = written(stored.document, translation, translators, load, zone, needs_topic=needs_topic)
+        return {
+            number: self._outgoing(stored, number, message, chunks) for number, message in messages.items()
+        }
 
     def _outgoing(
         self,
         stored: StoredDocument,
         number: int,
-        one: WrittenMessage,
+        message: WrittenMessage,
         chunks: Callable[[], Iterator[bytes]],
     ) -> OutgoingDocument:
-        document = one.document
-        is_itself, label = document is stored.document, stored.label
-        if not is_itself:
-            data = document.data or b""  # maps write in memory
+        document = message.document
+        is_original, label = document is stored.document, stored.label
+        if not is_original:
+            data = document.data or b""  # map output is always in memory
             chunks = partial(iter, (data,))
             label, _ = FieldReader(self._types.get(document.type), ()).read(document, lambda _most: data)
-        came_as = stored.file_name.rpartition(".")[0] or stored.file_name
+        stem = stored.file_name.rpartition(".")[0] or stored.file_name
         return OutgoingDocument(
             id=f"{id_text(stored.position).replace('/', '-')}-{number}",
             origin=f"{id_text(stored.id)}-{number}",
             document=document,
             label=label,
-            file_name=stored.file_name if is_itself or not came_as else f"{came_as}.{document.type}",
+            file_name=stored.file_name if is_original or not stem else f"{stem}.{document.type}",
             may_be_repeated=False,
             chunks=chunks,
-            topic=one.topic,
+            topic=message.topic,
         )
 
 
 class PartialDelivery:
-    """A document of which several parts are sent, one after the other. After an interruption the rest is."""
+    """The delivery of a document as several parts in sequence.
+
+    After an interruption, only the rest is sent.
+    """
 
     def __init__(self, parts: Mapping[int, OutgoingDocument], *, may_be_repeated: bool) -> None:
-        """`may_be_repeated`: a crash hid how many of them had arrived."""
+        """`may_be_repeated` is true if a crash left it unknown how many parts have arrived."""
         self._waiting: Final = dict(parts)
         self._total: Final = len(parts)
         self._refused: Final[dict[int, tuple[str, OutgoingDocument]]] = {}
         self._tried = set(parts) if may_be_repeated else set[int]()
-        self._unconfirmed: Final[dict[int, ConfirmationFollows]] = {}  # of those that wait
+        # waiting parts whose confirmation is pending
+        self._unconfirmed: Final[dict[int, ConfirmationFollows]] = {}
 
     async def send(self, transport: DocumentDestination) -> str | None:
-        """As `DocumentDestination.send`, for all of them. The others go on where one is refused."""
-        if self.is_tried:  # the queue was held for those that were refused, and somebody has released it
+        """Send all remaining parts, like `DocumentDestination.send`.
+
+        A rejected part does not stop the others.
+        """
+        if self.is_tried:  # the queue was held because of rejected parts, and an operator has released it
             self._waiting.update((number, part) for number, (_, part) in self._refused.items())
             self._refused.clear()
         for number, part in list(self._waiting.items()):
@@ -167,43 +189,54 @@ class PartialDelivery:
             may_be_repeated = number in self._tried
             self._tried.add(number)
             try:
-                refusal = await transport.send(msgspec.structs.replace(part, may_be_repeated=may_be_repeated))
+                rejection = await transport.send(
+                    msgspec.structs.replace(part, may_be_repeated=may_be_repeated)
+                )
             except CancelledAfterStoring:
-                stored = {number, *(key for key, one in self._unconfirmed.items() if one.is_stored())}
-                if self._refused or self._waiting.keys() - stored:  # the document as a whole is not stored
+                stored = {
+                    number,
+                    *(key for key, confirmation in self._unconfirmed.items() if confirmation.is_stored()),
+                }
+                if self._refused or self._waiting.keys() - stored:  # not all parts of the document are stored
                     raise asyncio.CancelledError from None
                 raise
             except ConfirmationFollows as later:
                 self._unconfirmed[number] = later
             else:
-                self._settle(number, refusal)
+                self._settle(number, rejection)
         if self._unconfirmed:
             parts = list(self._unconfirmed.values())
             raise ConfirmationFollows(
-                self._confirm(), is_stored=lambda: not self._refused and all(one.is_stored() for one in parts)
+                self._confirm(),
+                is_stored=lambda: (
+                    not self._refused and all(confirmation.is_stored() for confirmation in parts)
+                ),
             )
         return self._refusal()
 
     async def _confirm(self) -> str | None:
-        """Once all confirmations are there; where some fail, these parts are sent again."""
-        numbers, answers = list(self._unconfirmed), [one.answer for one in self._unconfirmed.values()]
+        """Wait for all confirmations. Parts whose confirmation fails stay waiting and are resent."""
+        numbers, responses = (
+            list(self._unconfirmed),
+            [confirmation.answer for confirmation in self._unconfirmed.values()],
+        )
         self._unconfirmed.clear()
         failures = []
-        for number, found in zip(
-            numbers, await asyncio.gather(*answers, return_exceptions=True), strict=True
+        for number, result in zip(
+            numbers, await asyncio.gather(*responses, return_exceptions=True), strict=True
         ):
-            if isinstance(found, BaseException):
-                failures.append(found)
+            if isinstance(result, BaseException):
+                failures.append(result)
             else:
-                self._settle(number, found)
+                self._settle(number, result)
         if failures:
             raise failures[0]
         return self._refusal()
 
-    def _settle(self, number: int, refusal: str | None) -> None:
+    def _settle(self, number: int, rejection: str | None) -> None:
         part = self._waiting.pop(number)
-        if refusal is not None:
-            self._refused[number] = refusal, part
+        if rejection is not None:
+            self._refused[number] = rejection, part
 
     def _refusal(self) -> str | None:
         if not self._refused:
@@ -213,15 +246,15 @@ class PartialDelivery:
 
     @property
     def unsent(self) -> list[OutgoingDocument]:
-        """The parts that have not arrived."""
+        """The parts that have not been delivered."""
         return [*self._waiting.values(), *(part for _, part in self._refused.values())]
 
     @property
     def is_tried(self) -> bool:
-        """Whether each part has arrived or was refused."""
+        """Whether every part has been delivered or rejected."""
         return not self._waiting
 
     @property
     def left(self) -> tuple[int, ...]:
-        """Which have not arrived."""
+        """The numbers of the parts that have not been delivered."""
         return tuple(sorted({*self._waiting, *self._refused}))

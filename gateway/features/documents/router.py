@@ -1,4 +1,4 @@
-"""The documents of a running gateway: accepted, routed, sent. Nothing exists before `start`."""
+"""Accepts, routes and delivers the documents of a running gateway. The store is opened by `start`."""
 
 from __future__ import annotations
 
@@ -35,28 +35,31 @@ T = TypeVar("T")
 
 _log = logging.getLogger("gateway.documents")
 
-BRIEF_BYTES_MAX: Final = 100_000  # a longer one is worth a thread
+BRIEF_BYTES_MAX: Final = 100_000  # a larger document is handled in a worker thread
 
 
 class QueueStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """One destination now."""
+    """The current status of one destination's queue."""
 
     name: str
-    is_configured: bool  # False: documents still wait for it
+    is_configured: bool  # False if it was removed but still has documents
     waiting: int
     waiting_bytes: int
-    oldest_ns: int | None  # when the one came in that waits for the longest
-    delivered: int  # since start
-    refused: int  # put aside, until somebody sends them again
-    lost: int  # were on disk, and are damaged or gone
-    held: str | None  # why a person holds it
-    trouble: str  # why nothing arrives; empty while it does
-    unconfirmed: int = 0  # of those that wait: they were sent, and their confirmation follows
-    awaiting_confirmation: int = 0  # as above, but without those that are being sent in parallel
+    oldest_ns: int | None  # arrival time of the oldest waiting document
+    delivered: int  # documents delivered since the start
+    refused: int  # dead-lettered documents, kept until an operator resends them
+    lost: int  # stored documents that are damaged or missing
+    held: str | None  # the operator's hold reason, or None
+    trouble: str  # the delivery error; empty while delivery works
+    unconfirmed: int = 0  # waiting documents that were sent and await confirmation
+    awaiting_confirmation: int = 0  # like `unconfirmed`, but excluding parallel sends in progress
 
 
 class DocumentService:
-    """For the event loop. `run` and each `deliver` are tasks of their owner."""
+    """Stores, routes and delivers documents. For use on the event loop.
+
+    The owner runs `run` and each `deliver` as tasks.
+    """
 
     def __init__(
         self,
@@ -66,27 +69,27 @@ class DocumentService:
         settings: DocumentSettings | None = None,
         trail: DocumentTrail | None = None,
     ) -> None:
-        """`journal`: the directory of the gateway's journal."""
+        """`journal` is the directory of the gateway's journal."""
         self.trail: Final = trail or NoTrail()
         self._journal: Final = journal
         self._clock: Final = clock
         self._settings: Final = settings or DocumentSettings()
-        self._worker: Worker | None = None  # reads what is sent
+        self._worker: Worker | None = None  # reads documents for delivery
         self._fatal: FatalAttempts | None = None
-        self._spooler: Final = PatientThread("documents-spool")  # for large documents in memory
-        self.finder: Final = Worker("documents-find")  # reads for people, and holds up no delivery
-        self._lister: Final = Worker("documents-list")  # as above, and waits for no search in documents
-        self._catalogue: DocumentCatalogue | None = None  # since somebody asked for it
+        self._spooler: Final = PatientThread("documents-spool")  # spools large in-memory documents
+        self.finder: Final = Worker("documents-find")  # reads for users without delaying deliveries
+        self._lister: Final = Worker("documents-list")  # serves lists without waiting for content searches
+        self._catalogue: DocumentCatalogue | None = None  # created by the first query
         self._is_reading_back = False
         self.senders: Final[dict[str, DocumentSender]] = {}
         self._routes = Routes([], destinations=[])
         self.store: DocumentStore | None = None
-        self.unrouted = 0  # since start: documents that no route took
+        self.unrouted = 0  # documents that matched no route since the start
 
     async def start(self, destinations: Iterable[Destination], routes: Iterable[Route]) -> None:
-        """Recover what is on disk. Raises `ConfigError` or `StorageError`."""
-        there = tuple(destinations)
-        self._routes = Routes(routes, destinations=[one.name for one in there])
+        """Open the store and recover the documents on disk. Raises `ConfigError` or `StorageError`."""
+        configured = tuple(destinations)
+        self._routes = Routes(routes, destinations=[destination.name for destination in configured])
         worker = Worker("documents")
         store = DocumentStore(
             self._journal,
@@ -98,7 +101,7 @@ class DocumentService:
         fatal = FatalAttempts(store.directory, boot_id=system_boot_id(), worker=worker)
 
         def recover() -> tuple[str, ...]:
-            messages = store.open(there)
+            messages = store.open(configured)
             fatal.open(store.journal.epoch)
             return messages
 
@@ -112,14 +115,19 @@ class DocumentService:
         self.store, self._worker, self._fatal = store, worker, fatal
 
     def reload(self, destinations: Iterable[Destination], routes: Iterable[Route]) -> None:
-        """Raises `ConfigError`, and nothing has changed. What waits for a removed destination stays."""
-        there = tuple(destinations)
-        wanted = Routes(routes, destinations=[one.name for one in there])
-        self.opened()[0].configure(there)
-        self._routes = wanted
+        """Apply new destinations and routes. Documents waiting for a removed destination are kept.
+
+        Raises `ConfigError` without changing anything.
+        """
+        configured = tuple(destinations)
+        new_routes = Routes(routes, destinations=[destination.name for destination in configured])
+        self.opened()[0].configure(configured)
+        self._routes = new_routes
 
     async def run(self) -> None:
-        """Care for the store until cancelled, and for the list of documents once somebody asked for it."""
+        """Maintain the store until cancelled, and build the catalogue in the background after the first
+        query.
+        """
         store, _ = self.opened()
         while True:
             store.maintain()
@@ -131,20 +139,23 @@ class DocumentService:
 
     def _read_back(self, error: BaseException | None) -> None:
         self._is_reading_back = False
-        if error is not None:  # whoever asks next begins anew, and is told
+        if error is not None:  # the next query rebuilds the catalogue and gets the error
             self._catalogue = None
 
     async def stop(self) -> None:
-        """Once all tasks have ended. Raises `StorageError` where something accepted is not on disk."""
+        """Close the store after all tasks have ended.
+
+        Raises `StorageError` if an accepted document is not on disk.
+        """
         store, worker = self.opened()
         self.store = self._worker = None
         self._spooler.close()
-        self.finder.close()  # ends soon: see `documents`
+        self.finder.close()  # returns promptly: see `documents`
         self._lister.close()
         if self._catalogue is not None:
             self._catalogue.close()
             self._catalogue = None
-        worker.close()  # it may still read
+        worker.close()  # it may still be reading
         if self._fatal is not None:
             self._fatal.close()
         store.close()
@@ -152,10 +163,10 @@ class DocumentService:
     async def receive(
         self, type_: str, chunks: Iterable[bytes] | bytes, *, thread: PatientThread
     ) -> Document:
-        """A document to `accept`: in memory, or in the spool where it is large.
+        """Read a document for `accept`, into memory or, if it is large, into the spool.
 
-        `chunks` are read on the thread and may block for as long as they like. Raises what they raise, and
-        `StorageError`.
+        `chunks` is iterated on `thread` and may block indefinitely. Raises `StorageError` or whatever
+        `chunks` raises.
         """
         store, _ = self.opened()
         if isinstance(chunks, bytes):
@@ -165,25 +176,25 @@ class DocumentService:
 
         def read() -> Document:
             start: list[bytes] = []
-            size, pieces = 0, iter(chunks)
-            for chunk in pieces:
+            size, remaining = 0, iter(chunks)
+            for chunk in remaining:
                 start.append(chunk)
                 size += len(chunk)
                 if size > store.settings.inline_bytes_max:
                     break
             else:
-                return Document.of(type_, b"".join(start))  # of a single chunk that is no copy
+                return Document.of(type_, b"".join(start))  # joining a single chunk does not copy it
             with store.spool.begin(type_) as incoming:
                 while start:
                     incoming.write(start.pop(0))
-                for chunk in pieces:
+                for chunk in remaining:
                     incoming.write(chunk)
                 return incoming.finish()
 
         return await thread.run(read)
 
     def in_memory(self, type_: str, data: bytes) -> Document:
-        """A short document that came in now."""
+        """Create a small in-memory document, timestamped now."""
         return Document.of(type_, data, received_ns=self._clock.wall_ns())
 
     async def accept(
@@ -199,10 +210,12 @@ class DocumentService:
         unfit: Collection[str] = (),
         not_to: Collection[str] = (),
     ) -> tuple[str, ...]:
-        """Store a document for everybody whose route it takes: who they are, once it is on disk.
+        """Store a document for all destinations whose routes match, and return their names once it is on
+        disk.
 
-        `sender`: who brought it, for the audit. `unfit`: maps that are for other documents. `not_to`:
-        destinations to leave out. Raises as `DocumentStore.put`; nothing was accepted then.
+        `sender` identifies the peer, for the audit log. `unfit` lists maps that do not apply to the document.
+        `not_to` lists destinations to exclude. Raises the same errors as `DocumentStore.put`, in which case
+        nothing was accepted.
         """
         store, _ = self.opened()
         if document.data is not None and len(document.data) > store.settings.inline_bytes_max:
@@ -240,11 +253,16 @@ class DocumentService:
         unfit: Collection[str] = (),
         not_to: Collection[str] = (),
     ) -> tuple[str, ...]:
-        """As `accept`, without waiting: `then` is called once it is on disk, or with why it will not be."""
+        """Store a document like `accept`, without waiting.
+
+        `then` is called with None once it is on disk, or with the error.
+        """
         store, _ = self.opened()
         translations = self._routes.destinations(document.type, fields, source=source, unfit=unfit)
         if not_to:
-            translations = {name: one for name, one in translations.items() if name not in not_to}
+            translations = {
+                name: translation for name, translation in translations.items() if name not in not_to
+            }
         names = tuple(translations)
         before = store.journal.end(LANE)
         receipt = store.put(
@@ -261,21 +279,24 @@ class DocumentService:
         position = store.journal.end(LANE)
         self.unrouted += not names and not not_to
 
-        def settle(error: StorageError | None) -> None:
-            if error is None and position != before:  # else it is a repetition, and was stored before
+        def on_committed(error: StorageError | None) -> None:
+            if error is None and position != before:  # otherwise it is a duplicate that was stored earlier
                 self.trail.received(position, document, source=source, sender=sender, label=label)
             then(error)
 
-        store.tell(receipt, settle)
+        store.tell(receipt, on_committed)
         return names
 
     @property
     def has_room(self) -> bool:
-        """Whether the disk keeps up."""
+        """Whether the disk is keeping up with writes."""
         return not self.opened()[0].journal.is_blocked()
 
     async def have_room(self) -> None:
-        """Return once more can be stored: in a burst the disk is behind. Raises `StorageError`."""
+        """Wait until the journal accepts more writes, as the disk can lag during a burst.
+
+        Raises `StorageError`.
+        """
         store, _ = self.opened()
         while store.journal.is_blocked() and not store.journal.is_full:
             await committed(store.journal.save_cursors(LANE), store)
@@ -290,9 +311,9 @@ class DocumentService:
         keys_of: KeysOf | None = None,
         is_held_when_refused: bool = False,
     ) -> None:
-        """Send what waits for a destination, until cancelled. Nothing is sent once the disk has failed.
+        """Deliver a destination's queue until cancelled. Nothing is sent after the disk has failed.
 
-        `at_once`, `keys_of` and `is_held_when_refused`: as of `DocumentSender`.
+        See `DocumentSender` for `at_once`, `keys_of` and `is_held_when_refused`.
         """
         store, worker = self.opened()
         queue = store.queues[name]
@@ -312,9 +333,7 @@ class DocumentService:
             await sender.run()
         except StorageError as error:
             sender.trouble = str(error)
-            _log.error(
-                "documents are not delivered any more", extra={"destination": name, "reason": str(error)}
-            )
+            _log.error("document delivery has stopped", extra={"destination": name, "reason": str(error)})
             await asyncio.Event().wait()
         finally:
             if self.senders.get(name) is sender:
@@ -329,55 +348,60 @@ class DocumentService:
     def translation(
         self, stored: StoredDocument, name: str, fields: Mapping[str, str], *, unfit: Collection[str]
     ) -> Translation | None:
-        """What today's routes send of a document to a destination; None: the document itself.
+        """Return what the current routes send to a destination, or None to send the document unchanged.
 
-        Where no route takes it there, a destination that gets whole documents gets it all the same.
+        If no route matches, a destination that receives unmapped documents still gets it unchanged.
         """
         type_, source = stored.document.type, stored.source
-        found = self._routes.destinations(type_, fields, source=source, unfit=unfit).get(name)
-        return found or (None if self._routes.takes_whole(name) else Translation(maps=()))
+        translation = self._routes.destinations(type_, fields, source=source, unfit=unfit).get(name)
+        return translation or (None if self._routes.takes_whole(name) else Translation(maps=()))
 
     def documents(self, *, after: Position = (0, 0), since_ns: int = 0) -> Iterator[StoredDocument]:
-        """As `DocumentStore.documents`, for a thread. Raises `StorageError` also where the service stops."""
+        """Yield stored documents like `DocumentStore.documents`, for use in a worker thread.
+
+        Also raises `StorageError` if the service stops in the meantime.
+        """
         store, _ = self.opened()
         for stored in store.documents(after=after, since_ns=since_ns):
             if self.store is not store:
-                raise StorageError("documents are not served any more")
+                raise StorageError("the documents service has stopped")
             yield stored
 
     async def look_up(self, work: Callable[[DocumentCatalogue], T]) -> T:
-        """`work(catalogue)` on a thread, with all that is on disk now."""
+        """Update the catalogue with all committed records, then run `work(catalogue)` in a worker thread."""
         store, _ = self.opened()
-        await committed(store.journal.save_cursors(LANE), store)  # only what is on disk can be read
+        await committed(store.journal.save_cursors(LANE), store)  # only committed records can be read
         acknowledged = {name: queue.acknowledged() for name, queue in store.queues.items()}
 
-        def look() -> T:
+        def query() -> T:
             catalogue = self._catalogue or DocumentCatalogue(lambda after: store.journal.reader(LANE, after))
             self._catalogue = catalogue
             try:
-                with storage_faults("the list of documents, in the folder for temporary files"):
+                with storage_faults("the document list in the temporary directory"):
                     catalogue.read_on(
                         store.journal.segments(LANE), acknowledged, is_wanted=lambda: self.store is store
                     )
                     return work(catalogue)
-            except StorageError:  # it may have half of a file: whoever asks next begins anew
+            except StorageError:  # a segment may be partly indexed, so the next query starts again
                 self._catalogue = None
                 catalogue.close()
                 raise
 
-        return await self._lister.run(look)
+        return await self._lister.run(query)
 
     def status(self) -> tuple[QueueStatus, ...]:
-        """Every configured destination, and others that documents wait for."""
+        """Return the status of every configured destination, and of removed ones that still
+        have documents.
+        """
         if self.store is None:
             return ()
         return tuple(self._status(self.store))
 
     def _status(self, store: DocumentStore) -> Iterator[QueueStatus]:
         for name, queue in store.queues.items():
-            aside, sender = store.refused(name), self.senders.get(name)
-            refused = 0 if aside is None else aside.waiting
-            if not queue.is_aside and (queue.is_configured or queue.waiting or refused):
+            dead_letters, sender = store.refused(name), self.senders.get(name)
+            dead_letter_count = 0 if dead_letters is None else dead_letters.waiting
+            if not queue.is_aside and (queue.is_configured or queue.waiting or dead_letter_count):
                 yield QueueStatus(
                     name=name,
                     is_configured=queue.is_configured,
@@ -385,7 +409,7 @@ class DocumentService:
                     waiting_bytes=queue.waiting_bytes,
                     oldest_ns=queue.oldest_ns,
                     delivered=queue.delivered,
-                    refused=refused,
+                    refused=dead_letter_count,
                     lost=queue.lost,
                     held=queue.held,
                     trouble="" if sender is None else sender.trouble or sender.unconfirmed_reason,
@@ -394,11 +418,11 @@ class DocumentService:
                 )
 
     def levels(self) -> tuple[Level, ...]:
-        """For the metrics."""
+        """Return the storage usage, for the metrics."""
         return () if self.store is None else tuple(levels(self.store))
 
     def opened(self) -> tuple[DocumentStore, Worker]:
-        """The store, and the thread that reads from it. Raises `InvariantError` where it does not run."""
+        """Return the store and its reader thread. Raises `InvariantError` if the service is not running."""
         if self.store is None or self._worker is None:
             raise InvariantError("documents: used before `start` or after `stop`")
         return self.store, self._worker

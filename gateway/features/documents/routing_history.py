@@ -1,4 +1,4 @@
-"""Records how documents were routed, so that a rollback can be followed even across a restart."""
+"""Records how documents were routed, so that they can be rerouted after a rollback, even across a restart."""
 
 from __future__ import annotations
 
@@ -12,19 +12,21 @@ from gateway.features.documents.renamed import Rename, find_renames
 
 
 class TrialMark(msgspec.Struct, frozen=True, kw_only=True):
-    """Where the documents of a trial begin."""
+    """The journal position at which a configuration started pending confirmation, and the
+    routes before it.
+    """
 
     id: str
     since: Position
-    routes_before: Mapping[str, str]  # as `Routing.routes`
+    routes_before: Mapping[str, str]  # in the format of `Routing.routes`
 
 
 class Routing(msgspec.Struct, frozen=True, kw_only=True):
     """The routes that were last used with one journal. Positions are those of that journal."""
 
-    journal: str  # its directory
+    journal: str  # the journal's directory
     routes: Mapping[str, str]  # a digest of the routes, by destination
-    renames: tuple[Rename, ...] = ()  # while the new name is in use
+    renames: tuple[Rename, ...] = ()  # kept while the new name is in use
     trial: TrialMark | None = None
 
     def moved_to(self, journal: str, end: Position) -> Routing:
@@ -37,17 +39,17 @@ class Routing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RoutingHistory(msgspec.Struct, frozen=True, kw_only=True):
-    """The content of the file."""
+    """The content of the routing history file."""
 
     current: Routing | None = None
-    earlier: Routing | None = None  # of the journal directory that was in use before
-    is_earlier_pending: bool = False  # its waiting documents are yet to be taken over
+    earlier: Routing | None = None  # routing of the previously used journal directory
+    is_earlier_pending: bool = False  # its waiting documents have yet to be imported
 
     def to_take_over(self, journal: str, trials: Trials) -> Routing | None:
-        """Return the journal whose waiting documents a start with `journal` takes over.
+        """Return the routing of the journal whose waiting documents a start with `journal` imports, if any.
 
-        Only a trial, or the return to the earlier directory, does that. After any other move, the other
-        directory may belong to another gateway whose state was copied.
+        This happens only for a configuration pending confirmation, or on a return to the earlier directory.
+        After any other move, the other directory may belong to another gateway whose state was copied.
         """
         if self.current is None or self.current.journal == journal:
             return self.earlier if self.is_earlier_pending else None
@@ -56,19 +58,24 @@ class RoutingHistory(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RoutingStep(msgspec.Struct, frozen=True, kw_only=True):
-    """What a new set of routes means for the documents in a journal."""
+    """The actions that a new set of routes requires for the documents in a journal."""
 
-    routing: Routing  # to be recorded once the rest is done
+    routing: Routing  # to be recorded once the other actions are done
     undone: tuple[Rename, ...]
-    reroute_after: Position | None  # the start of a trial that was rolled back
+    reroute_after: Position | None  # where a configuration that was rolled back started
 
 
 def step_to(routes: Mapping[str, str], before: Routing, *, trials: Trials, end: Position) -> RoutingStep:
-    """Compare `routes` with the recorded ones. `end` is the end of the journal."""
-    known = {(rename.old, rename.new): rename for rename in before.renames}
-    found = find_renames(before.routes, routes, since=end)
-    undone = tuple(known[rename.new, rename.old] for rename in found if (rename.new, rename.old) in known)
-    added = [rename for rename in found if (rename.new, rename.old) not in known]
+    """Compare `routes` with the recorded ones and return the required actions.
+
+    `end` is the end of the journal.
+    """
+    recorded = {(rename.old, rename.new): rename for rename in before.renames}
+    detected = find_renames(before.routes, routes, since=end)
+    undone = tuple(
+        recorded[rename.new, rename.old] for rename in detected if (rename.new, rename.old) in recorded
+    )
+    added = [rename for rename in detected if (rename.new, rename.old) not in recorded]
     renames = [
         rename for rename in (*before.renames, *added) if rename.new in routes and rename.old not in routes
     ]

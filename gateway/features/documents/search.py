@@ -1,4 +1,4 @@
-"""Finds documents by what they are and what became of them. Shows nothing of their contents."""
+"""Queries for documents by metadata and delivery outcome. Results contain no document content."""
 
 from __future__ import annotations
 
@@ -12,35 +12,37 @@ from gateway.disk.record import Position
 from gateway.features.documents.records import StoredDocument
 
 State: TypeAlias = Literal["waiting", "delivered", "refused", "deleted"]
-"""`deleted`: it was refused, and a person gave it up."""
+"""Delivery state of a document at a destination. `deleted`: it was rejected, and an operator discarded it."""
 
 Look: TypeAlias = Callable[[StoredDocument, frozenset[str]], Mapping[str, str]]
-"""(document, places) → texts there; for places that routes did not ask for."""
+"""A function that returns a document's texts at given field paths, including paths that routes
+did not read.
+"""
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
-    """What became of a document at one destination."""
+    """The delivery outcome of a document at one destination."""
 
     state: State
-    reason: str = ""  # why it was refused
-    maps: tuple[str, ...] = ()  # whose writing is sent instead of the document
+    reason: str = ""  # why it was rejected
+    maps: tuple[str, ...] = ()  # maps whose output is sent instead of the document
 
 
 class FoundDocument(msgspec.Struct, frozen=True, kw_only=True):
-    """One document, however often it was sent."""
+    """One search result. A document appears once, however often it was resent."""
 
     id: Position
-    position: Position  # where it can be read
+    position: Position  # position of its latest record, from which it can be read
     received_ns: int
     source: str
     type: str
     label: str
     size_bytes: int
-    outcomes: dict[str, Outcome]  # by destination; empty: no route took it
+    outcomes: dict[str, Outcome]  # by destination; empty if no route matched
 
 
 class DocumentQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Which ones are wanted. Patterns as in routes; an empty tuple: all."""
+    """A filter for documents. Patterns work as in routes, and an empty tuple matches everything."""
 
     ids: tuple[Position, ...] = ()
     since_ns: int = 0
@@ -48,30 +50,30 @@ class DocumentQuery(msgspec.Struct, frozen=True, kw_only=True):
     types: tuple[str, ...] = ()
     sources: tuple[str, ...] = ()
     labels: tuple[str, ...] = ()
-    where: Mapping[str, tuple[str, ...]] = {}  # place → patterns
+    where: Mapping[str, tuple[str, ...]] = {}  # field path → patterns
     destination: str = ""
     state: State | None = None
-    words: tuple[str, ...] = ()  # anywhere in the label, whatever their case
-    before: Position | None = None  # older than this one
+    words: tuple[str, ...] = ()  # matched anywhere in the label, ignoring case
+    before: Position | None = None  # only documents older than this ID
 
 
 def matching(
     documents: Iterable[StoredDocument],
     candidates: set[Position],
-    wanted: Mapping[str, tuple[str, ...]],
-    look: Look,
+    patterns: Mapping[str, tuple[str, ...]],
+    read_fields: Look,
 ) -> set[Position]:
-    """Ids of the candidates that have such texts: place → patterns. Blocking.
+    """Return the IDs of the candidates whose fields match `patterns` (field path → patterns). Blocks.
 
-    `documents` in their order; no more are read once all candidates were seen.
+    `documents` must be in journal order. Reading stops once all candidates have been seen.
     """
-    places, where = frozenset(wanted), DocumentFilter(wanted)
-    left, found = set(candidates), set[Position]()
+    field_paths, field_filter = frozenset(patterns), DocumentFilter(patterns)
+    left, matches = set(candidates), set[Position]()
     for stored in documents:
         if stored.id in left:
             left.remove(stored.id)
-            if where.matches(look(stored, places)):
-                found.add(stored.id)
+            if field_filter.matches(read_fields(stored, field_paths)):
+                matches.add(stored.id)
         if not left:
             break
-    return found
+    return matches

@@ -1,6 +1,6 @@
-"""Sends what waits for one destination, each document until it has an answer.
+"""Sends the queued documents of one destination, retrying each until the destination responds.
 
-One after the other, in order; or several at once, where the destination can do that: see `ordering`.
+Documents are sent one at a time in order, or concurrently if the destination supports that: see `ordering`.
 """
 
 from __future__ import annotations
@@ -29,21 +29,21 @@ from gateway.features.documents.trail import DocumentTrail, NoTrail
 
 _log = logging.getLogger("gateway.documents")
 
-REASONS_MAX: Final = 100  # that are logged, each once
+REASONS_MAX: Final = 100  # distinct rejection reasons that are logged, each once
 AUDIT_RETRY_S: Final = 1.0
-UNCONFIRMED_MAX: Final = 10_000  # documents that are sent without waiting for the confirmation of the first
+UNCONFIRMED_MAX: Final = 10_000  # documents that may be awaiting confirmation at the same time
 
 Send: TypeAlias = Callable[[Delivery], Awaitable[str | None]]
-"""Returns once the destination has answered: None where it took the document, else why it never will.
+"""A function that sends a document. It returns None if the destination accepted it, or the rejection reason.
 
-That reason may be read by people and must not have a patient's data. Raises `LinkError`,
-`RemoteProtocolError` or `OSError` where it is to be sent again. Any other exception counts against the
-document: see `CrashGuard`.
+The reason is shown to users and must not contain patient data. It raises `LinkError`, `RemoteProtocolError`
+or `OSError` if the document should be retried. Any other exception counts against the document: see
+`CrashGuard`.
 """
 
 
 Left: TypeAlias = Callable[[StoredDocument], tuple[int, ...]]
-"""Which parts of a document have not arrived, as `Translation.parts`, where some have."""
+"""A function that returns the undelivered parts of a partly delivered document, like `Translation.parts`."""
 
 
 def _nothing(_stored: StoredDocument) -> tuple[int, ...]:
@@ -51,21 +51,21 @@ def _nothing(_stored: StoredDocument) -> tuple[int, ...]:
 
 
 class _SetAside:
-    """Somebody wants the next document out of the way."""
+    """An operator's request to dead-letter the next document."""
 
     def __init__(self, reason: str, wanted: Position | None) -> None:
         self.reason: Final = reason
-        self.wanted: Final = wanted  # the document that it is about; None: whichever is next
+        self.wanted: Final = wanted  # the document in question; None for whichever is next
         self.done: Final[asyncio.Future[StoredDocument | None]] = asyncio.get_running_loop().create_future()
 
     def answer(self, stored: StoredDocument | None) -> None:
-        """Which one it was, None where there was none any more."""
+        """Complete the request with the dead-lettered document, or None if there was none."""
         if not self.done.done():
             self.done.set_result(stored)
 
 
 class DocumentSender:
-    """`run` is a task of its owner, one for each destination."""
+    """Delivers the queue of one destination. The owner runs `run` as a task."""
 
     def __init__(
         self,
@@ -82,17 +82,17 @@ class DocumentSender:
         trail: DocumentTrail | None = None,
         fatal: FatalAttempts | None = None,
     ) -> None:
-        """`worker` reads from the disk; senders may share one.
+        """`worker` reads from the disk and may be shared between senders.
 
-        `at_once`: so many calls of `send` may be under way. Above 1, documents may overtake each other,
-        unless `keys_of` returns a common key for them.
-        `is_held_when_refused`: the queue is then held, and the document not put aside.
+        `at_once` is the maximum number of concurrent calls of `send`. Above 1, documents may overtake each
+        other, unless `keys_of` returns a common key for them. If `is_held_when_refused` is true, a rejection
+        holds the queue instead of dead-lettering the document.
         """
         self._trail: Final = trail or NoTrail()
         self._is_held_when_refused: Final = is_held_when_refused
         self._left: Final = left
-        self.trouble = ""  # why the last attempt failed; empty while documents arrive
-        self.unconfirmed_reason = ""  # why the last confirmation failed; empty while they come
+        self.trouble = ""  # why the last attempt failed; empty while delivery works
+        self.unconfirmed_reason = ""  # why the last confirmation failed; empty while they succeed
         self._confirmations: Final[dict[asyncio.Task[None], Delivery]] = {}
         self._store: Final = store
         self._queue: Final = queue
@@ -100,22 +100,23 @@ class DocumentSender:
         self._worker: Final = worker
         self._backoff: Final = backoff or Backoff(first_s=1, limit_s=60)
         self._confirmation_backoff: Final = Backoff(first_s=1, limit_s=60)
-        self._confirm_again_s = 0.0  # on the loop's clock: when those are sent again that were not confirmed
+        self._confirm_again_s = 0.0  # event loop time at which unconfirmed documents are resent
         self._ready: Final = asyncio.Event()
-        self._now: Final = asyncio.Event()  # do not wait for the next attempt
+        self._now: Final = asyncio.Event()  # set to skip the retry delay
         self._at_once: Final = at_once
         self._keys_of: Final = keys_of
         self._order: Final = DeliveryOrder()
         self._slots: Final = asyncio.Semaphore(at_once)  # one document may unblock several
-        self._deliveries: Final[dict[asyncio.Task[None], Delivery]] = {}  # where several are under way
-        self._begun: Final[dict[Position, bool]] = {}  # sent, and not settled → whether that failed already
-        self._unaudited: Final[dict[Position, tuple[Delivery, str | None]]] = {}  # answers before their sync
+        self._deliveries: Final[dict[asyncio.Task[None], Delivery]] = {}  # concurrent deliveries in flight
+        self._begun: Final[dict[Position, bool]] = {}  # unfinished deliveries → whether an attempt has failed
+        # responses awaiting the audit sync
+        self._unaudited: Final[dict[Position, tuple[Delivery, str | None]]] = {}
         self._is_stored: Final[dict[Position, Callable[[], bool]]] = {}  # as in `ConfirmationFollows`
-        self._failure = ""  # why one of several has to be sent again
-        self._fault: Exception | None = None  # for which `run` ends
+        self._failure = ""  # why a concurrent delivery has to be retried
+        self._fault: Exception | None = None  # fatal error, which `run` raises
         self._guard: Final = CrashGuard(queue.name, fatal)
         self._aside: _SetAside | None = None
-        self._said: Final[set[str]] = set()  # reasons for refusing documents
+        self._said: Final[set[str]] = set()  # rejection reasons already logged
 
     @property
     def awaiting_confirmation(self) -> int:
@@ -123,9 +124,12 @@ class DocumentSender:
         return len(self._confirmations)
 
     async def run(self) -> None:
-        """Until it is cancelled. A document under way then may come again, and says so.
+        """Deliver documents until cancelled.
 
-        Raises `StorageError` where the disk failed: what arrives could not be noted, and would come again.
+        A document in flight then may be resent, flagged as a possible duplicate.
+
+        Raises `StorageError` if the disk has failed, because deliveries could not be recorded and would be
+        repeated.
         """
         self._queue.on_ready = self._ready.set
         try:
@@ -135,8 +139,8 @@ class DocumentSender:
                 is_stored = self._is_stored.pop(delivery.stored.position, None)
                 if is_stored is not None and is_stored():  # sending it again would duplicate it
                     self._note_answer(delivery, None)
-            under_way = {**self._deliveries, **self._confirmations}
-            for task in under_way:
+            in_flight = {**self._deliveries, **self._confirmations}
+            for task in in_flight:
                 task.cancel()
             try:
                 if self._deliveries:
@@ -144,25 +148,32 @@ class DocumentSender:
                 await self._settle_unaudited()
             finally:
                 is_waiting = self._queue.is_waiting
-                self._queue.take_back(one for one in under_way.values() if is_waiting(one.stored.position))
+                self._queue.take_back(
+                    delivery for delivery in in_flight.values() if is_waiting(delivery.stored.position)
+                )
 
     async def _settle_unaudited(self) -> None:
-        """Settle the documents that have their answer, so that a stop or reload does not repeat them."""
-        answers = list(self._unaudited.values())
+        """Complete the deliveries that already have a response, so that a stop or reload does not repeat
+        them.
+        """
+        responses = list(self._unaudited.values())
         self._unaudited.clear()
-        if answers:
-            with suppress(StorageError, HoldQueue):  # the documents stay in the queue, and are sent again
+        if responses:
+            with suppress(StorageError, HoldQueue):  # the documents stay in the queue and are resent
                 await self._trail.sync()
-                for delivery, refusal in sorted(answers, key=lambda one: one[1] is not None):
-                    self._settle(delivery, refusal)
+                for delivery, rejection in sorted(responses, key=lambda response: response[1] is not None):
+                    self._settle(delivery, rejection)
 
-    def _note_answer(self, delivery: Delivery, refusal: str | None) -> None:
-        self._trail.answered(delivery.stored, self._queue.name, refusal)
-        self._unaudited[delivery.stored.position] = delivery, refusal
+    def _note_answer(self, delivery: Delivery, rejection: str | None) -> None:
+        self._trail.answered(delivery.stored, self._queue.name, rejection)
+        self._unaudited[delivery.stored.position] = delivery, rejection
 
-    async def _audit(self, delivery: Delivery, refusal: str | None) -> None:
-        """Return once the answer is in the audit on disk. Only the write is retried, not the delivery."""
-        self._note_answer(delivery, refusal)
+    async def _audit(self, delivery: Delivery, rejection: str | None) -> None:
+        """Wait until the response is in the audit log on disk.
+
+        Only the write is retried, not the delivery.
+        """
+        self._note_answer(delivery, rejection)
         failure = ""
         while True:
             try:
@@ -184,20 +195,20 @@ class DocumentSender:
             if self._fault is not None:
                 raise self._fault
             self._ready.clear()
-            aside, returned = self._aside, self._order.returned
+            dead_letter_request, returned = self._aside, self._order.returned
             try:
-                delivery = await self._next(though_held=aside is not None)
+                delivery = await self._next(though_held=dead_letter_request is not None)
             except StorageError as error:
                 await self._pause(str(error))
                 continue
-            if aside is not None:
-                await self._set_aside(aside, delivery)
+            if dead_letter_request is not None:
+                await self._set_aside(dead_letter_request, delivery)
             elif delivery is None:
                 await self._ready.wait()
             elif self._at_once > 1:
                 keys = await self._order_keys(delivery)
                 if keys and returned != self._order.returned:
-                    continue  # an earlier document went back to the queue meanwhile, and comes first
+                    continue  # an earlier document was requeued in the meantime and goes first
                 self._queue.pass_over(delivery)
                 self._order.enter(delivery.stored.position, keys)
                 self._begin(self._deliveries, delivery, self._deliver_beside(delivery))
@@ -210,7 +221,10 @@ class DocumentSender:
         return await self._guard.order_keys(delivery.stored, partial(self._keys_of, delivery))
 
     async def _have_place(self) -> None:
-        """Return once one more may be sent. Where one failed, that is after the others, and after a pause."""
+        """Wait until another document may be sent.
+
+        After a failure, wait for those in flight and then the retry delay.
+        """
         while self._deliveries and (self._failure or self._is_full() or self._is_one_wanted_aside()):
             await asyncio.wait(self._deliveries, return_when=asyncio.FIRST_COMPLETED)
         if self._fault is None and (failure := self._failure):
@@ -222,8 +236,8 @@ class DocumentSender:
         return blocked >= BLOCKED_MAX or len(self._deliveries) - blocked >= self._at_once
 
     def _is_one_wanted_aside(self) -> bool:
-        wanted = None if self._aside is None else self._aside.wanted
-        return any(one.stored.position == wanted for one in self._deliveries.values())
+        target = None if self._aside is None else self._aside.wanted
+        return any(delivery.stored.position == target for delivery in self._deliveries.values())
 
     def _begin(
         self,
@@ -241,10 +255,10 @@ class DocumentSender:
         return await self._worker.run(lambda: self._queue.read(though_held=though_held))
 
     async def _deliver_beside(self, delivery: Delivery) -> None:
-        """One of several. `_run` sees what became of it."""
+        """Run one of several concurrent deliveries. `_run` handles a failure."""
         try:
             is_settled = await self._deliver_in_turn(delivery)
-        except Exception as error:  # noqa: BLE001 - of the disk: `run` raises it
+        except Exception as error:  # noqa: BLE001 - a disk error: `run` raises it
             is_settled, self._fault = False, error
         self._order.leave(delivery.stored.position, is_settled=is_settled)
         if not is_settled:
@@ -252,12 +266,15 @@ class DocumentSender:
             self._ready.set()
 
     async def _deliver_in_turn(self, delivery: Delivery) -> bool:
-        """Send the document after the earlier ones that it depends on. Return whether it is settled."""
+        """Send the document after the earlier ones that it depends on.
+
+        Return whether its delivery has finished.
+        """
         position = delivery.stored.position
         if not await self._order.wait(position):
             return False
         async with self._slots:
-            if not self._queue.is_waiting(position):  # an operator removed it meanwhile
+            if not self._queue.is_waiting(position):  # an operator removed it in the meantime
                 self._begun.pop(position, None)
                 return True
             if self._queue.held is not None or self._fault is not None:
@@ -267,13 +284,16 @@ class DocumentSender:
         return position not in self._begun
 
     async def _deliver(self, delivery: Delivery) -> str:
-        """Why it has to be sent again after a pause; empty where it has not, or where the queue is held."""
+        """Make one delivery attempt. Return the error if it must be retried after a delay.
+
+        Return an empty string if no retry is needed or the queue is now held.
+        """
         position = delivery.stored.position
         self._begun.setdefault(position, False)
         try:
-            refusal = await self._answer(delivery)
-            await self._audit(delivery, refusal)
-            await committed(self._settle(delivery, refusal), self._store)
+            rejection = await self._answer(delivery)
+            await self._audit(delivery, rejection)
+            await committed(self._settle(delivery, rejection), self._store)
         except CancelledAfterStoring:
             self._note_answer(delivery, None)
             raise
@@ -286,30 +306,32 @@ class DocumentSender:
             return ""
         except (LinkError, RemoteProtocolError, TimeoutError, StorageFull) as error:
             self._begun[position] = True
-            return str(error) or "no answer in time"
+            return str(error) or "timed out waiting for a response"
         else:
-            if self.unconfirmed_reason and not self._confirmations:  # the retry was answered directly
+            if self.unconfirmed_reason and not self._confirmations:  # the retry got a direct response
                 self.unconfirmed_reason = ""
                 self._confirmation_backoff.reset()
         del self._begun[position]
         self._recovered()
         return ""
 
-    async def _confirm(self, delivery: Delivery, answer: Awaitable[str | None]) -> None:
-        """Of a document that was passed over. It is sent again where it is not confirmed."""
+    async def _confirm(self, delivery: Delivery, response: Awaitable[str | None]) -> None:
+        """Wait for the confirmation of a document in flight, and requeue the document if it is
+        not confirmed.
+        """
         try:
             try:
-                refusal = await self._guard.answer(delivery.stored, answer)
+                rejection = await self._guard.answer(delivery.stored, response)
             finally:
                 self._is_stored.pop(delivery.stored.position, None)
-            await self._audit(delivery, refusal)
-            await committed(self._settle(delivery, refusal), self._store)
+            await self._audit(delivery, rejection)
+            await committed(self._settle(delivery, rejection), self._store)
         except HoldQueue as error:
             self._hold(str(error))
         except (LinkError, RemoteProtocolError, TimeoutError, StorageFull) as error:
             if not self.unconfirmed_reason:
                 _log.warning(
-                    "documents are not confirmed: they are sent again",
+                    "documents were not confirmed and will be resent",
                     extra={"destination": self._queue.name, "reason": str(error)},
                 )
             self.unconfirmed_reason = str(error)
@@ -327,16 +349,14 @@ class DocumentSender:
         self._ready.set()
 
     async def _pause_unconfirmed(self) -> None:
-        """Those whose confirmations fail together wait together."""
+        """Wait for the retry delay, which documents whose confirmations fail together share."""
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._confirm_again_s:
             self._confirm_again_s = now_s + self._confirmation_backoff.wait_s()
         await asyncio.sleep(self._confirm_again_s - now_s)
 
     def _hold(self, reason: str) -> None:
-        _log.warning(
-            "a queue of documents is held", extra={"destination": self._queue.name, "reason": reason}
-        )
+        _log.warning("document queue is held", extra={"destination": self._queue.name, "reason": reason})
         self._store.hold(self._queue.name, reason)
 
     async def _answer(self, delivery: Delivery) -> str | None:
@@ -344,62 +364,64 @@ class DocumentSender:
             return reason
         try:
             return await self._guard.send(delivery.stored, partial(self._send, delivery))
-        except StorageError as error:  # its object is damaged or gone: the others must not wait for it
+        # its spool object is damaged or missing, which must not block the others
+        except StorageError as error:
             return str(error)
 
-    def _settle(self, delivery: Delivery, refusal: str | None) -> Receipt:
+    def _settle(self, delivery: Delivery, rejection: str | None) -> Receipt:
         self._guard.forget(delivery.stored)
-        if refusal is None:
+        if rejection is None:
             return self._queue.acknowledge(delivery)
         if self._is_held_when_refused:
-            raise HoldQueue(f"a document was refused: {refusal}")
-        if refusal not in self._said and len(self._said) < REASONS_MAX:
-            self._said.add(refusal)
+            raise HoldQueue(f"a document was rejected: {rejection}")
+        if rejection not in self._said and len(self._said) < REASONS_MAX:
+            self._said.add(rejection)
             document = id_text(delivery.stored.id)
             _log.warning(
-                "a document was refused and is put aside; the next ones for this reason are only counted",
-                extra={"destination": self._queue.name, "document": document, "reason": refusal},
+                "document rejected and dead-lettered; further rejections for this reason are only counted",
+                extra={"destination": self._queue.name, "document": document, "reason": rejection},
             )
-        return self._refuse(delivery, refusal)
+        return self._refuse(delivery, rejection)
 
     def _refuse(self, delivery: Delivery, reason: str) -> Receipt:
         self._guard.forget(delivery.stored)
         return self._store.refuse(self._queue, delivery, reason, parts=self._left(delivery.stored))
 
-    # What people do.
+    # Operator actions.
 
     def try_now(self) -> None:
-        """Do not wait for the next attempt."""
+        """Retry immediately, skipping the retry delay."""
         self._now.set()
         self._ready.set()
 
     async def set_aside(self, reason: str) -> StoredDocument | None:
-        """Put the document aside that is next, as if it had been refused. None: nothing waited any more.
+        """Dead-letter the next document as if it had been rejected, and return it, or None if none was
+        waiting.
 
-        One that is being sent is put aside only if that fails.
+        A document that is being sent is dead-lettered only if that attempt fails.
         """
-        self._aside = asked = _SetAside(reason, min(self._begun, default=None))
+        self._aside = request = _SetAside(reason, min(self._begun, default=None))
         self.try_now()
-        return await asked.done
+        return await request.done
 
-    async def _set_aside(self, asked: _SetAside, delivery: Delivery | None) -> None:
-        self._aside = None if self._aside is asked else self._aside
-        if delivery is None or asked.wanted not in {None, delivery.stored.position}:
-            asked.answer(None)
+    async def _set_aside(self, request: _SetAside, delivery: Delivery | None) -> None:
+        self._aside = None if self._aside is request else self._aside
+        if delivery is None or request.wanted not in {None, delivery.stored.position}:
+            request.answer(None)
             return
         try:
-            await committed(self._refuse(delivery, asked.reason), self._store)
+            await committed(self._refuse(delivery, request.reason), self._store)
         except StorageFull as error:
-            asked.answer(None)
+            request.answer(None)
             await self._pause(str(error))
         else:
             self._begun.pop(delivery.stored.position, None)
-            asked.answer(delivery.stored)
+            request.answer(delivery.stored)
 
     async def _pause(self, reason: str) -> None:
         if not self.trouble:
             _log.warning(
-                "documents cannot be delivered: they wait",
+                "cannot deliver documents; they remain queued",
                 extra={"destination": self._queue.name, "reason": reason},
             )
         self.trouble = reason
@@ -412,18 +434,18 @@ class DocumentSender:
                 pass
 
     def _recovered(self) -> None:
-        if any(self._begun.values()):  # another one still has to arrive
+        if any(self._begun.values()):  # another failed document is still undelivered
             return
         if self.trouble:
-            _log.info("documents are delivered again", extra={"destination": self._queue.name})
+            _log.info("document delivery has resumed", extra={"destination": self._queue.name})
         self.trouble = ""
         self._backoff.reset()
 
 
 async def committed(receipt: Receipt, store: DocumentStore) -> None:
-    """Return once it is on disk: only then may a sender far away be told that its document arrived.
+    """Wait until the receipt is committed. Only then may a document be acknowledged to its remote sender.
 
-    Raises `StorageError` where that will not happen any more.
+    Raises `StorageError` if it can no longer be committed.
     """
     if receipt.is_committed():
         return

@@ -1,4 +1,4 @@
-"""The service `documents`: sources, routes and destinations of the configuration at work."""
+"""The `documents` service, which runs the configured sources, routes and destinations."""
 
 from __future__ import annotations
 
@@ -54,14 +54,14 @@ from gateway.features.documents.translation import AS_IT_IS
 from gateway.features.documents.views import queue_view, warnings_of
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 
-STOP_S: Final = 0.3  # for each source and destination
+STOP_S: Final = 0.3  # stop timeout for each source and destination
 _FOR_DESTINATION: Final = " for destination "  # stored with the backlog at a stop
 TASK: Final = "documents"
 TRAIL_TASK: Final = "audit of documents"
 
 
 class Documents(Service[DocumentsSpec]):
-    """One `DocumentService` with everything around it that the configuration names."""
+    """Runs a `DocumentService` together with the configured sources, destinations, maps and audit logs."""
 
     def __init__(
         self,
@@ -75,7 +75,10 @@ class Documents(Service[DocumentsSpec]):
         types: Mapping[str, DocumentKind],
         publish: Publish,
     ) -> None:
-        """`journal`: its directory; `types`: who can look into documents; `publish`: through uplinks."""
+        """`journal` is the journal's directory. `types` has the parser of each document type.
+
+        `publish` sends a message through an uplink.
+        """
         self._publish: Final = publish
         self._state: Final = state
         self._filesystem: Final = filesystem
@@ -90,7 +93,7 @@ class Documents(Service[DocumentsSpec]):
         self._requests: DocumentRequests | None = None
         self._sources: dict[str, RunningSource] = {}
         self._destinations: dict[str, RunningDestination] = {}
-        self._readers: dict[str, FieldReader] = {}  # by source: what routes ask of its documents
+        self._readers: dict[str, FieldReader] = {}  # by source: reads the fields that its routes need
         self._rollback: Final = DocumentRollback(
             journal=journal, state=state, filesystem=filesystem, clock=clock
         )
@@ -100,7 +103,7 @@ class Documents(Service[DocumentsSpec]):
         )
 
     async def start(self, section: DocumentsSpec) -> None:
-        """Recover what is on disk, then take and send documents."""
+        """Recover the documents on disk, then start receiving and sending."""
         await self._audit.open()
         service = DocumentService(
             self._journal,
@@ -114,13 +117,15 @@ class Documents(Service[DocumentsSpec]):
             service,
             audit=self._audit,
             types=self._types,
-            in_use=lambda: {one.spec.model.type for one in self._sources.values()},
+            in_use=lambda: {source.spec.model.type for source in self._sources.values()},
             translations=self._translations,
             places=self._places_of,
             view=self.status,
             readers=lambda: () if self._spec is None else self._spec.readers,
             refusals=lambda id_: [
-                said for one in [*self._destinations.values()] for said in one.refusals(id_)
+                rejection
+                for destination in [*self._destinations.values()]
+                for rejection in destination.refusals(id_)
             ],
         )
         await self._patients.use(section.patients)
@@ -136,10 +141,10 @@ class Documents(Service[DocumentsSpec]):
             raise
 
     async def reload(self, section: DocumentsSpec) -> bool:
-        """Sources and destinations that say the same go on."""
+        """Apply a new `documents` section. Unchanged sources and destinations keep running."""
         service = self._service
         assert service is not None
-        made = self._made(section, service)
+        created = self._made(section, service)
         await self._patients.use(section.patients)
         for name in self._destinations.keys() - section.destinations.keys():
             await self._end_destination(name)
@@ -147,7 +152,7 @@ class Documents(Service[DocumentsSpec]):
             service.reload(_destinations(section), _routes(section))
             service.opened()[0].set_limits(keep_ns=section.keep_ns, max_bytes=section.max_bytes)
             self._translations.use(section, self._patients.register)
-            await self._use(section, *made)
+            await self._use(section, *created)
         return True
 
     def _routed(self, section: DocumentsSpec) -> Routed:
@@ -156,7 +161,9 @@ class Documents(Service[DocumentsSpec]):
         return Routed(destinations=_destinations(section), routes=routes, route=router.route)
 
     async def stop(self) -> None:
-        """Sources first: nothing is accepted that nobody would send."""
+        """Stop the service, sources first, so that nothing is accepted after the destinations
+        have stopped.
+        """
         for name in list(self._sources):
             await self._end_source(name)
         for name in list(self._destinations):
@@ -172,58 +179,58 @@ class Documents(Service[DocumentsSpec]):
         self._audit.close()
 
     def intake_of(self, uplink: str) -> DocumentIntake:
-        """As `UplinkIntakes.intake_of`."""
+        """Return the intake for an uplink's documents. See `UplinkIntakes.intake_of`."""
         source = self._sources.get(uplink)
         if source is None:
-            raise StorageError("the configuration changes")
+            raise StorageError("the configuration is being changed")
         return source
 
     def backlog(self) -> list[str]:
-        """As `KeepsBacklog.backlog`."""
+        """Describe the undelivered documents of each destination. See `KeepsBacklog.backlog`."""
         counts = {queue.name: queue.waiting + queue.refused for queue in self.status().destinations}
         return [
             f"{counted(count, 'document')}{_FOR_DESTINATION}{name}" for name, count in counts.items() if count
         ]
 
     def takes_over(self, directory: str, backlog: Sequence[str]) -> Sequence[str]:
-        """As `KeepsBacklog.takes_over`. `start` moves these documents, and warns if it cannot."""
+        """Implement `KeepsBacklog.takes_over`. `start` moves these documents, and warns if it cannot."""
         queues = [entry for entry in backlog if _FOR_DESTINATION in entry]
         journal = str(self._journal.resolve())
         if queues and directory == journal_to_take_over(self._filesystem, self._state, journal):
             return queues
         return ()
 
-    # What people who are logged in ask for: as `PassingDocuments`
+    # Requests of logged-in users: implements `PassingDocuments`
 
     async def page(
         self, query: DocumentQuery, limit: int, *, by: str, peer: str, may_look: bool
     ) -> DocumentPage:
-        """As `DocumentRequests.page`."""
+        """Return a page of documents. See `DocumentRequests.page`."""
         return await self._served().page(query, limit, by=by, peer=peer, may_look=may_look)
 
     async def readable(self, request: ContentRequest, *, may_look: bool) -> DocumentContent:
-        """As `DocumentRequests.readable`."""
+        """Return a document in readable form. See `DocumentRequests.readable`."""
         return await self._served().readable(request, may_look=may_look)
 
     async def original(self, request: ContentRequest, *, may_look: bool, begin: int = 0) -> tuple[bytes, int]:
-        """As `DocumentRequests.original`."""
+        """Return a chunk of a document's raw bytes. See `DocumentRequests.original`."""
         return await self._served().original(request, may_look=may_look, begin=begin)
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
-        """As `DocumentRequests.execute`."""
+        """Execute a queue action. See `DocumentRequests.execute`."""
         return await self._served().execute(request)
 
     def _served(self) -> DocumentRequests:
         if self._requests is None:
-            raise StorageError("documents are not served now")
+            raise StorageError("the documents service is not available")
         return self._requests
 
-    # What runs
+    # Running sources and destinations
 
     def _made(
         self, section: DocumentsSpec, service: DocumentService
     ) -> tuple[dict[str, RunningSource], dict[str, RunningDestination]]:
-        """Those that are new or say something else; nothing runs yet."""
+        """Create the sources and destinations that are new or changed, without starting them."""
         sources = {
             name: RunningSource(
                 spec, service, partial(self._reader_of, name), self._translations, self._transports
@@ -236,8 +243,8 @@ class Documents(Service[DocumentsSpec]):
             for name, spec in section.destinations.items()
             if name not in self._destinations or self._destinations[name].spec != spec
         }
-        transports = [*(one.transport for one in sources.values())]
-        for transport in [*transports, *(one.transport for one in destinations.values())]:
+        transports = [*(source.transport for source in sources.values())]
+        for transport in [*transports, *(destination.transport for destination in destinations.values())]:
             if isinstance(transport, KeepsFiles):
                 transport.store_in(self._state)
             if isinstance(transport, LooksIntoDocuments):
@@ -250,10 +257,12 @@ class Documents(Service[DocumentsSpec]):
         sources: dict[str, RunningSource],
         destinations: dict[str, RunningDestination],
     ) -> None:
-        for name in [one for one in self._sources if one in sources or one not in section.sources]:
+        for name in [key for key in self._sources if key in sources or key not in section.sources]:
             await self._end_source(name)
-        gone = [one for one in self._destinations if one in destinations or one not in section.destinations]
-        for name in gone:
+        obsolete = [
+            key for key in self._destinations if key in destinations or key not in section.destinations
+        ]
+        for name in obsolete:
             await self._end_destination(name)
         self._spec = section
         self._readers = {name: self._asked(section, name, spec) for name, spec in section.sources.items()}
@@ -273,7 +282,7 @@ class Documents(Service[DocumentsSpec]):
         self._destinations.pop(name).transport.close()
 
     def _transports(self) -> dict[str, DocumentDestination]:
-        return {name: one.transport for name, one in self._destinations.items()}
+        return {name: destination.transport for name, destination in self._destinations.items()}
 
     def _reader_of(self, source: str) -> FieldReader:
         return self._readers[source]
@@ -282,17 +291,17 @@ class Documents(Service[DocumentsSpec]):
         type_ = spec.model.type
         kind: object = self._types.get(type_)
         indexed = kind.indexed if isinstance(kind, IndexedKind) else ()
-        places = dict.fromkeys([*indexed, *_places(section, name, type_)])
-        return FieldReader(self._types.get(type_), places)
+        field_paths = dict.fromkeys([*indexed, *_places(section, name, type_)])
+        return FieldReader(self._types.get(type_), field_paths)
 
     def _places_of(self, source: str, type_: str) -> frozenset[str]:
-        """What today's routes ask of documents from there."""
+        """Return the field paths that the current routes read from documents of this source and type."""
         return frozenset() if self._spec is None else frozenset(_places(self._spec, source, type_))
 
-    # What is said of it
+    # Status and metrics
 
     def health(self) -> ServiceHealth:
-        """A queue that stands still is a warning: its documents are safe."""
+        """Return the service's health. A stalled queue is only a warning, because its documents are safe."""
         service = self._service
         if service is None or service.store is None:
             return ServiceHealth()
@@ -320,13 +329,15 @@ class Documents(Service[DocumentsSpec]):
             )
 
     def status(self) -> DocumentsView:
-        """Its queues now."""
+        """Return the current status of the sources and queues."""
         service = self._service
         if service is None or service.store is None:
             return DocumentsView()
         now_ns = self._clock.wall_ns()
-        drivers = {name: one.spec.driver for name, one in self._destinations.items()}
-        counters = {name: _counters(one.transport) for name, one in self._destinations.items()}
+        drivers = {name: destination.spec.driver for name, destination in self._destinations.items()}
+        counters = {
+            name: _counters(destination.transport) for name, destination in self._destinations.items()
+        }
         return DocumentsView(
             sources=tuple(
                 DocumentSourceView(
@@ -355,19 +366,19 @@ class Documents(Service[DocumentsSpec]):
         )
 
     def levels(self) -> Iterable[Level]:
-        """As `DocumentService.levels`."""
+        """Return the storage usage. See `DocumentService.levels`."""
         return () if self._service is None else self._service.levels()
 
     def metrics(self) -> Iterable[Family]:
-        """Of its queues."""
+        """Return the metrics of the sources and queues."""
         return document_families(self.status())
 
     def documents_source(self) -> DocumentRequests | None:
-        """Return the source for the routes of `/v1/documents`, or None while documents are not served."""
+        """Return the backend of the `/v1/documents` routes, or None while the service is not running."""
         return self._requests
 
     def patient_source(self) -> AssignedDevices | None:
-        """Return the source for the routes of `/v1/patients`, or None without the section `patients`."""
+        """Return the backend of the `/v1/patients` routes, or None if there is no `patients` section."""
         return None if self._patients.register is None else self._patients
 
 
@@ -376,12 +387,12 @@ def _counters(transport: object) -> Mapping[str, int]:
 
 
 def _places(section: DocumentsSpec, source: str, type_: str) -> Iterable[str]:
-    """At which places routes look into documents of this type from there."""
+    """Return the field paths that routes read from documents of this source and type."""
     return dict.fromkeys(
-        place
+        field_path
         for route in section.routes
         if source in (route.sources or (source,)) and type_ in (route.type or (type_,))
-        for place in route.where
+        for field_path in route.where
     )
 
 
@@ -395,24 +406,27 @@ def _routes(section: DocumentsSpec) -> list[Route]:
     return [
         Route(
             to=(name,),
-            types=one.type or (),
-            sources=one.sources or (),
-            where=_both(one.where, section.destinations[name].model.wanted()),
-            map=one.map or AS_IT_IS,
+            types=route.type or (),
+            sources=route.sources or (),
+            where=_both(route.where, section.destinations[name].model.wanted()),
+            map=route.map or AS_IT_IS,
         )
-        for one in section.routes
-        for name in one.to
+        for route in section.routes
+        for name in route.to
     ]
 
 
 def _both(
     first: Mapping[str, tuple[str, ...]], second: Mapping[str, tuple[str, ...]]
 ) -> dict[str, tuple[str, ...]]:
-    return {place: (*first.get(place, ()), *second.get(place, ())) for place in {**first, **second}}
+    return {
+        field_path: (*first.get(field_path, ()), *second.get(field_path, ()))
+        for field_path in {**first, **second}
+    }
 
 
 def create(ports: Ports) -> Documents:
-    """Create the service `documents`."""
+    """Create the `documents` service."""
     return Documents(
         journal=ports.host(Configuration).journal,
         state=ports.state,

@@ -1,4 +1,4 @@
-"""The time zones of document sources, and the warning about times that have none."""
+"""The time zones of document sources, and the warning about timestamps without a zone."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class SourceZones:
 
     def __init__(self, sources: Mapping[str, EndSpec[SourceModel]]) -> None:
         self._names: Final = {name: source.model.time_zone for name, source in sources.items()}
-        # The thread of the maps replaces these tuples while the event loop reads them.
+        # The map thread replaces these tuples while the event loop reads them.
         self._warnings: Final[dict[str, tuple[str, ...]]] = {}
 
     def of(self, source: str) -> SourceZone:
@@ -26,13 +26,13 @@ class SourceZones:
         return SourceZone(self._names.get(source), partial(self._warn, source))
 
     def warning(self, source: str) -> str:
-        """Return why times of a source stayed without a zone; empty if none did."""
+        """Return why timestamps from a source have no time zone, or an empty string if all had one."""
         return "; ".join(self._warnings.get(source, ()))
 
     def _warn(self, source: str, reason: str) -> None:
-        known = self._warnings.get(source, ())
-        if reason not in known:
-            self._warnings[source] = (*known, reason)
+        reasons = self._warnings.get(source, ())
+        if reason not in reasons:
+            self._warnings[source] = (*reasons, reason)
             _log.warning(
                 "documents: source %s: %s; formats that require a zone get only the date", source, reason
             )

@@ -22,11 +22,11 @@ from gateway.core.document import (
 from gateway.core.errors import StorageError
 from gateway.features.documents.router import DocumentService
 
-BATCH_DOCUMENTS: Final = 500  # that share one disk commit
+BATCH_DOCUMENTS: Final = 500  # documents per disk commit
 BATCH_BYTES: Final = 1 << 20
 
 Look: TypeAlias = Callable[[Document], tuple[str, Mapping[str, str], frozenset[str]]]
-"""(document) → its label, the fields that routes need, and the maps that are for other documents"""
+"""A function that returns a document's label, the fields that routes need, and the maps that do not apply."""
 
 
 class Origin(NamedTuple):
@@ -49,73 +49,76 @@ class _Part(NamedTuple):
 class FileSplitter:
     """Splits the files of one source. A file is read twice: first to check it, then to store it."""
 
-    def __init__(self, service: DocumentService, thread: PatientThread, look: Look) -> None:
-        """`look` is called on `thread`."""
-        self.stored = 0  # documents since the start
+    def __init__(self, service: DocumentService, thread: PatientThread, inspect: Look) -> None:
+        """`inspect` is called on `thread`."""
+        self.stored = 0  # documents stored since the start
         self._service: Final = service
         self._thread: Final = thread
-        self._look: Final = look
-        self._digest = ""  # of a file that is stored in part
-        self._done = 0  # documents of that file
+        self._look: Final = inspect
+        self._digest = ""  # digest of a partly stored file
+        self._done = 0  # documents of that file that are already stored
 
-    async def accept(self, whole: Document, kind: DocumentKind | None, origin: Origin) -> bool:
-        """Store each document in `whole`. Return False, with nothing stored, if it is a single document.
+    async def accept(self, file: Document, kind: DocumentKind | None, origin: Origin) -> bool:
+        """Store each document in `file`. Return False, with nothing stored, if it is a single document.
 
-        Raises `ValueError`, with nothing stored, if one of them is refused. After `StorageError`, a call
-        with the same file continues behind the last stored document.
+        Raises `ValueError`, with nothing stored, if one of the documents is rejected. After a `StorageError`,
+        a call with the same file resumes after the last stored document.
         """
-        if kind is None or not await self._thread.run(partial(self._check, whole, kind)):
+        if kind is None or not await self._thread.run(partial(self._check, file, kind)):
             return False
-        if self._digest != whole.digest:
-            self._digest, self._done = whole.digest, 0
-        pieces = islice(self._pieces(whole, kind), self._done, None)
+        if self._digest != file.digest:
+            self._digest, self._done = file.digest, 0
+        contents = islice(self._pieces(file, kind), self._done, None)
         try:
-            while batch := await self._thread.run(partial(self._batch, whole.type, pieces)):
+            while batch := await self._thread.run(partial(self._batch, file.type, contents)):
                 await self._store(batch, origin)
         finally:
-            self._service.opened()[0].discard(whole)
+            self._service.opened()[0].discard(file)
         self._digest = ""
         return True
 
-    def _pieces(self, whole: Document, kind: DocumentKind) -> Iterator[bytes]:
+    def _pieces(self, file: Document, kind: DocumentKind) -> Iterator[bytes]:
         spool = self._service.opened()[0].spool
         extended: object = kind
         if isinstance(extended, StreamingKind):
-            yield from extended.split_chunks(spool.chunks(whole))
-        elif whole.size_bytes <= DOCUMENT_BYTES_MAX:
-            yield from kind.split(spool.read(whole))
+            yield from extended.split_chunks(spool.chunks(file))
+        elif file.size_bytes <= DOCUMENT_BYTES_MAX:
+            yield from kind.split(spool.read(file))
         elif not isinstance(extended, HeadedKind):  # such a file is one document
-            expected = f"{DOCUMENT_BYTES_MAX} at most to split a file of type {whole.type}"
-            raise DocumentTooLarge(f"found {whole.size_bytes} bytes, expected {expected}")
+            expected = f"at most {DOCUMENT_BYTES_MAX} to split a file of type {file.type}"
+            raise DocumentTooLarge(f"found {file.size_bytes} bytes, expected {expected}")
 
-    def _check(self, whole: Document, kind: DocumentKind) -> bool:
-        """Return whether there are several documents. Raises `ValueError` if one of them is refused."""
-        count, refusal = 0, ""
+    def _check(self, file: Document, kind: DocumentKind) -> bool:
+        """Return whether the file contains several documents.
+
+        Raises `ValueError` if one of them is rejected.
+        """
+        count, rejection = 0, ""
         try:
-            for count, piece in enumerate(self._pieces(whole, kind), 1):
+            for count, content in enumerate(self._pieces(file, kind), 1):
                 try:
-                    if not refusal:
-                        self._look(Document.of(whole.type, piece))
+                    if not rejection:
+                        self._look(Document.of(file.type, content))
                 except ValueError as error:  # the file may still turn out to be one document
-                    refusal = f"document {count} of the file: {error}"
+                    rejection = f"document {count} of the file: {error}"
         except NotSeveral:
             return False
-        if refusal and count > 1:
-            raise ValueError(refusal)
+        if rejection and count > 1:
+            raise ValueError(rejection)
         return count > 1
 
-    def _batch(self, type_: str, pieces: Iterable[bytes]) -> list[_Part]:
+    def _batch(self, type_: str, contents: Iterable[bytes]) -> list[_Part]:
         batch, size_bytes = [], 0
-        for piece in islice(pieces, BATCH_DOCUMENTS):
-            document = Document.of(type_, piece)
+        for content in islice(contents, BATCH_DOCUMENTS):
+            document = Document.of(type_, content)
             batch.append(_Part(document, *self._look(document)))
-            size_bytes += len(piece)
+            size_bytes += len(content)
             if size_bytes >= BATCH_BYTES:
                 break
         return batch
 
     async def _store(self, batch: Iterable[_Part], origin: Origin) -> None:
-        """Store documents in their order, without waiting for the disk after each one."""
+        """Store documents in order, without waiting for the disk after each one."""
         service, pacer = self._service, Pacer()
         inline_bytes_max = service.opened()[0].settings.inline_bytes_max
         commits: list[asyncio.Future[StorageError | None]] = []
@@ -129,8 +132,10 @@ class FileSplitter:
                     self._advance()
                     continue
                 commit: asyncio.Future[StorageError | None] = asyncio.get_running_loop().create_future()
-                then = partial(_settle, commit)
-                service.put(document, fields=fields, label=label, unfit=unfit, then=then, **origin._asdict())
+                on_committed = partial(_settle, commit)
+                service.put(
+                    document, fields=fields, label=label, unfit=unfit, then=on_committed, **origin._asdict()
+                )
                 commits.append(commit)
                 await pacer.pause()
         except Exception:

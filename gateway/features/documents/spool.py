@@ -1,6 +1,7 @@
-"""Objects too large for the journal: a file for each, called by its SHA-256, beside the records that name it.
+"""Stores objects that are too large for the journal, each in a file named after its SHA-256 digest.
 
-A file is whole and on disk before its record is written. It goes when no record names it any more.
+A file is complete and on disk before its record is written. It is deleted when no record references it any
+more.
 """
 
 from __future__ import annotations
@@ -24,44 +25,53 @@ _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 
 
 class Spool:
-    """Everything blocks and may be called from any thread, but for `settle` and `is_held`."""
+    """The directory of large objects.
+
+    Methods block and are thread-safe, except for `settle` and `is_held`.
+    """
 
     def __init__(self, directory: Path, filesystem: FileSystem) -> None:
         self.directory: Final = directory
         self._filesystem = filesystem
         self._numbers = itertools.count(1)
-        self.room_bytes = 0  # what the next object may need, as far as those before tell
-        self._held: dict[str, None] = {}  # finished, and no record names them yet
-        self._names = threading.Lock()  # while a name is given or taken away
+        self.room_bytes = 0  # estimated space for the next object, based on earlier ones
+        self._held: dict[str, None] = {}  # finished objects that no record references yet
+        self._names = threading.Lock()  # held while a file is renamed or deleted
 
     def open(self) -> None:
-        """Make the folder. Raises `OSError`."""
+        """Create the spool directory. Raises `OSError`."""
         self._filesystem.make_directory(self.directory)
 
     def begin(self, type_: str, *, received_ns: int = 0) -> Incoming:
-        """A new object of this type, to be written piece by piece. Raises `StorageError`."""
+        """Start a new object of this type, to be written in chunks. Raises `StorageError`."""
         path = self.directory / f"{next(self._numbers)}{_UNFINISHED}"
         return Incoming(self, self._filesystem, path, type_, received_ns)
 
     def expect(self, size_bytes: int) -> None:
-        """Twice as much should be free for the next one."""
+        """Raise the space estimate for the next object to at least twice this size."""
         self.room_bytes = max(self.room_bytes, 2 * size_bytes)
 
     def keep(self, document: Document) -> Document:
-        """A document in memory that is too large for the journal. Raises `StorageError`."""
+        """Move an in-memory document that is too large for the journal into the spool.
+
+        Raises `StorageError`.
+        """
         with self.begin(document.type, received_ns=document.received_ns) as incoming:
             incoming.write(document.data or b"")
             return incoming.finish()
 
     def finish(self, part: Path, digest: str) -> None:
-        """Give a whole and synced file its name, durably. Raises `OSError`."""
+        """Durably rename a complete, synced file to its digest. Raises `OSError`."""
         with self._names:
             self._filesystem.rename(part, self.directory / digest)
             self._held[digest] = None
         self._filesystem.sync_directory(self.directory)
 
     def read(self, document: Document, most: int = 0) -> bytes:
-        """All bytes of a document, or about the first `most` where that is not 0. Raises `StorageError`."""
+        """Return a document's bytes, or about the first `most` of them if that is not 0.
+
+        Raises `StorageError`.
+        """
         if document.data is not None:
             return document.data
         parts, size = [], 0
@@ -72,32 +82,32 @@ class Spool:
                 break
         return b"".join(parts)  # unlike other copies, a large join releases the GIL
 
-    def part(self, document: Document, begin: int, count: int) -> bytes:
-        """So many bytes from there on, fewer at the end. Nothing says whether they are what was stored.
+    def part(self, document: Document, offset: int, count: int) -> bytes:
+        """Return up to `count` bytes of a document from `offset`, without verifying the digest.
 
         Raises `StorageError`.
         """
         if document.data is not None:
-            return document.data[begin : begin + count]
+            return document.data[offset : offset + count]
         path = self.directory / document.spool
         try:
             file = self._filesystem.open_read(path)
             try:
-                return file.pread(count, begin)
+                return file.pread(count, offset)
             finally:
                 file.close()
         except OSError as error:
             raise StorageError(f"{path}: cannot be read: {error.strerror or error}") from error
 
     def path_of(self, document: Document) -> Path | None:
-        """The file that it is; None: it stands in the journal."""
+        """Return the path of a document's file, or None if the document is stored inline in the journal."""
         return None if document.data is not None else self.directory / document.spool
 
     def chunks(self, document: Document) -> Iterator[bytes]:
-        """The bytes of a document, from wherever they are.
+        """Yield the bytes of a document in chunks, from memory or from the spool.
 
-        Raises `StorageError`, behind the last piece where they are not what was stored: a receiver must not
-        have been told before that this was all.
+        Raises `StorageError`. A digest mismatch is raised after the last chunk, so the caller must not signal
+        the end of the data to a receiver before the iteration has finished.
         """
         if document.data is not None:
             yield document.data
@@ -106,50 +116,56 @@ class Spool:
         try:
             file = self._filesystem.open_read(path)
             try:
-                offset, found = 0, hashlib.sha256()
+                offset, checksum = 0, hashlib.sha256()
                 while chunk := file.pread(CHUNK_BYTES, offset):
-                    found.update(chunk)
+                    checksum.update(chunk)
                     yield chunk
                     offset += len(chunk)
             finally:
                 file.close()
         except OSError as error:
             raise StorageError(f"{path}: cannot be read: {error.strerror or error}") from error
-        if found.hexdigest() != document.digest:
+        if checksum.hexdigest() != document.digest:
             raise StorageError(
-                f"{path}: is damaged: found {offset} bytes with SHA-256 {found.hexdigest()[:12]}…, expected"
-                f" {document.size_bytes}"
+                f"{path}: file is damaged: found {offset} bytes with SHA-256 {checksum.hexdigest()[:12]}…, "
+                f"expected {document.size_bytes}"
             )
 
     def is_held(self, digest: str) -> bool:
-        """Whether it was written and waits for its record."""
+        """Return whether an object has been written and is waiting for its record."""
         return digest in self._held
 
     def settle(self, digest: str) -> None:
-        """A record names it now, or nobody wants it."""
+        """Release the hold on an object, because a record now references it or it is no longer needed."""
         self._held.pop(digest, None)
 
     def present(self) -> set[str]:
-        """The objects that are there. Raises `OSError`."""
+        """Return the digests of the objects on disk. Raises `OSError`."""
         return {name for name in self._filesystem.listdir(self.directory) if _DIGEST.fullmatch(name)}
 
     def size_bytes(self, digest: str) -> int:
-        """Of one that is there. Raises `OSError`."""
+        """Return the size of an existing object. Raises `OSError`."""
         file = self._filesystem.open_read(self.directory / digest)
         try:
             return file.size()
         finally:
             file.close()
 
-    def remove_all_but(self, wanted: Iterable[str]) -> None:
-        """At start: what a crash left without a record. Raises `OSError`."""
-        kept = set(wanted)
+    def remove_all_but(self, digests: Iterable[str]) -> None:
+        """Delete all objects except `digests`, and any unfinished files that a crash left.
+
+        Raises `OSError`.
+        """
+        keep = set(digests)
         for name in self._filesystem.listdir(self.directory):
-            if name not in kept and (name.endswith(_UNFINISHED) or _DIGEST.fullmatch(name)):
+            if name not in keep and (name.endswith(_UNFINISHED) or _DIGEST.fullmatch(name)):
                 self._filesystem.unlink(self.directory / name)
 
     def remove(self, digest: str, named: Container[str]) -> None:
-        """No record named it; `named`: those that one names by now. Raises `OSError`."""
+        """Delete an object unless it is held or in `named`, the currently referenced digests.
+
+        Raises `OSError`.
+        """
         with self._names:
             if digest not in self._held and digest not in named:
                 with contextlib.suppress(FileNotFoundError):
@@ -157,11 +173,10 @@ class Spool:
 
 
 class Incoming:
-    """One object on its way in. Blocking, for one thread at a time. Every method raises `StorageError`.
+    """A spool object that is being written. Not thread-safe. Methods block and raise `StorageError`.
 
-    with spool.begin("json") as incoming:
-        incoming.write(piece)
-        document = incoming.finish()
+    Use it in `with spool.begin("json") as incoming:`. Call `write` for each chunk, then `finish` to get the
+    document.
     """
 
     def __init__(
@@ -187,7 +202,7 @@ class Incoming:
         self.abandon()
 
     def write(self, data: bytes) -> None:
-        """The next piece."""
+        """Append a chunk."""
         try:
             self._file.append(data)
         except OSError as error:
@@ -196,7 +211,10 @@ class Incoming:
         self.size_bytes += len(data)
 
     def finish(self) -> Document:
-        """All of it is there: on disk once this returns, for good once a record names it."""
+        """Sync the completed object and return its document.
+
+        It is kept permanently once a record references it.
+        """
         digest = self._hash.hexdigest()
         try:
             self._file.fdatasync()
@@ -215,7 +233,7 @@ class Incoming:
         )
 
     def abandon(self) -> None:
-        """Remove what there is of it, unless it is finished."""
+        """Delete the partial file, unless the object is finished."""
         if self._is_open:
             self._is_open = False
             self._file.close()
@@ -224,7 +242,7 @@ class Incoming:
 
     def _failure(self, error: OSError) -> StorageError:
         is_full = error.errno in NO_ROOM
-        if is_full:  # the next try finds more room, as far as delivered documents can give way
+        if is_full:  # makes retention free more space for the retry, by deleting delivered documents
             self._spool.expect(self.size_bytes + CHUNK_BYTES)
         kind = StorageFull if is_full else StorageError
         return kind(f"{self._path}: cannot be written: {error.strerror or error}")

@@ -1,4 +1,6 @@
-"""Documents that last: on disk before anybody is told that they arrived, until every destination has them."""
+"""Durable storage for documents: each is on disk before it is acknowledged, and until every destination has
+it.
+"""
 
 from __future__ import annotations
 
@@ -49,35 +51,36 @@ DISCARDED: Final = "discarded"
 HELD: Final = "held"
 REFERENCES: Final = "references"
 SPOOL: Final = "spool"
-_RECENT_SEGMENTS: Final = 3  # read at each start; the last one has only just begun
-_ANY: Final = 1 << 62  # the queue's own bound is in documents, not in bytes of the log
+_RECENT_SEGMENTS: Final = 3  # read at each start; the last one is newly created
+_ANY: Final = 1 << 62  # no journal limit: a queue limits the size of its documents itself
 _NO_FIELDS: Final[Mapping[str, str]] = MappingProxyType({})
 _NO_TRANSLATIONS: Final[Mapping[str, Translation]] = MappingProxyType({})
 
 
 class DocumentSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """How much is kept, and where."""
+    """Size and retention limits of the document store."""
 
     inline_bytes_max: int = 4 << 20  # a larger document must be in the spool
-    keep_ns: int = 0  # how long a document stays once every destination has it; 0: not at all
-    max_bytes: int = 1 << 30  # of all there is; what was delivered goes first, before its time
-    release_after_ns: int = 60_000_000_000  # a backup that has begun still finds the objects it wants
+    keep_ns: int = 0  # retention after delivery to all destinations; 0 for none
+    max_bytes: int = 1 << 30  # total size; above it, delivered documents are deleted early
+    release_after_ns: int = 60_000_000_000  # delay, so that a running backup still finds its objects
     references_save_ns: int = 60_000_000_000
     journal: JournalSettings = JournalSettings(commit_interval_ms=1, waits_for_turn=True)
 
 
 class Destination(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody who gets documents."""
+    """The name and queue limit of a destination."""
 
     name: str
-    max_bytes: int = 1 << 30  # of documents that wait; beyond it new ones for it are refused
+    max_bytes: int = 1 << 30  # limit on waiting documents; above it, new ones are rejected
 
 
 class DocumentStore:
-    """`open` blocks, on any thread; everything else is for the owner's and does no I/O, unless it says so.
+    """The document journal, its queues and the spool.
 
-    It has a journal of its own below the gateway's, with its own thread, so that documents and values never
-    wait for each other. Call `maintain` each second.
+    `open` blocks and may run on any thread. Other methods are for the owner's thread and do no I/O unless
+    documented. The store has a separate journal and writer thread below the gateway's journal directory, so
+    that documents and values never wait for each other. Call `maintain` every second.
     """
 
     def __init__(
@@ -91,7 +94,7 @@ class DocumentStore:
         boot_id: str | None = None,
         writing: Writing = Writing.THREAD,
     ) -> None:
-        """`journal`: the directory of the gateway's journal. The rest is as for `Journal`."""
+        """`journal` is the directory of the gateway's journal. The other arguments are as for `Journal`."""
         self.settings = settings or DocumentSettings()
         self.directory: Final = journal / DOCUMENTS
         self.queues: dict[str, DocumentQueue] = {}
@@ -129,23 +132,29 @@ class DocumentStore:
             save_ns=self.settings.references_save_ns,
         )
 
-    # Life.
+    # Lifecycle.
 
     def open(self, destinations: Iterable[Destination]) -> tuple[str, ...]:
-        """Recover; what a person should know of it. Blocking. Raises `StorageError` or `ConfigError`."""
-        wanted = tuple(destinations)
-        for one in wanted:
-            check_name(one.name)
+        """Recover the store and return messages for the operator.
+
+        Blocks. Raises `StorageError` or `ConfigError`.
+        """
+        configured = tuple(destinations)
+        for destination in configured:
+            check_name(destination.name)
         recovery = self.journal.open()
         try:
-            messages = (*(f"documents: {one}" for one in recovery.messages), *self._recover(wanted))
+            messages = (
+                *(f"documents: {message}" for message in recovery.messages),
+                *self._recover(configured),
+            )
         except (OSError, GatewayError) as error:
             with suppress(StorageError):
                 self.journal.close()
             if not isinstance(error, OSError):
                 raise
-            where = error.filename or self.directory
-            raise StorageError(f"{where}: cannot be used: {error.strerror or error}") from error
+            path = error.filename or self.directory
+            raise StorageError(f"{path}: cannot be used: {error.strerror or error}") from error
         self._notify.begin()
         return messages
 
@@ -155,11 +164,11 @@ class DocumentStore:
         for _, name in self.journal.orphans():
             self._queue(name)
         try:
-            held = read_held(self.directory / HELD, self._filesystem)
+            hold_reasons = read_held(self.directory / HELD, self._filesystem)
         except StorageError as error:
-            held = {}
-            yield f"documents: {error}: every queue that was held is released"
-        for name, reason in held.items():
+            hold_reasons = {}
+            yield f"documents: {error}: all held queues are released"
+        for name, reason in hold_reasons.items():
             self._queue(name).held = reason
         self.configure(destinations)
         self._read_back()
@@ -172,20 +181,20 @@ class DocumentStore:
         self.spool.remove_all_but(self.references.digests())
         for queue in self.queues.values():
             if queue.waiting and not queue.is_configured:
-                yield f"documents: {queue.waiting} wait for {queue.name}, which is no longer configured"
+                yield f"documents: {queue.waiting} waiting for {queue.name}, which is no longer configured"
 
     def configure(self, destinations: Iterable[Destination]) -> None:
-        """These and no others get new documents. Raises `ConfigError`; what waits for others stays."""
-        wanted = {check_name(one.name): one for one in destinations}
-        for name in wanted:
+        """Set the destinations that receive new documents. Others keep their queues. Raises `ConfigError`."""
+        configured = {check_name(destination.name): destination for destination in destinations}
+        for name in configured:
             self._queue(name)
         for name, queue in self.queues.items():
-            origin = wanted.get(name.removesuffix(REFUSED))
+            origin = configured.get(name.removesuffix(REFUSED))
             queue.is_configured = origin is not None
             queue.max_bytes = queue.max_bytes if origin is None else origin.max_bytes
 
     def set_limits(self, *, keep_ns: int, max_bytes: int) -> None:
-        """Change how long and how much is kept, while the store is open."""
+        """Change the retention time and the size limit while the store is open."""
         self.settings = msgspec.structs.replace(self.settings, keep_ns=keep_ns, max_bytes=max_bytes)
         self.journal.set_history_limits(keep_ns=keep_ns, max_bytes=max_bytes)
         self._cleaner.set_limit(max_bytes)
@@ -197,7 +206,7 @@ class DocumentStore:
     def _queue(self, name: str) -> DocumentQueue:
         queue = self.queues.get(name)
         if queue is None:
-            # Asked for again with more streams, the journal saves it with them before the next record.
+            # When requested again with more streams, the cursor is saved with them before the next record.
             cursor = partial(
                 self.journal.cursor, name, lane=LANE, keep_ns=_ANY, max_bytes=_ANY, full=OverflowPolicy.BLOCK
             )
@@ -210,16 +219,20 @@ class DocumentStore:
         return queue
 
     def _read_back(self) -> None:
-        """What waits, and which objects are named, since that was saved."""
+        """Read the journal to rebuild the queue counts, the duplicate index and the references since the last
+        save.
+        """
         segments = self.journal.segments(LANE)
         upto = self.references.read(segments)
-        recent = segments[-_RECENT_SEGMENTS:][0].after  # what may be repeated stands there
-        place = 0
-        for stored in self.documents(after=min([recent, upto, *(one.low for one in self.queues.values())])):
-            while segments[place].last < stored.position:
-                place += 1
+        recent = segments[-_RECENT_SEGMENTS:][0].after  # documents that a sender may repeat
+        segment_index = 0
+        for stored in self.documents(
+            after=min([recent, upto, *(queue.low for queue in self.queues.values())])
+        ):
+            while segments[segment_index].last < stored.position:
+                segment_index += 1
             if stored.document.data is None and stored.position > upto:
-                self.references.add(stored.document, stored.position, segments[place])
+                self.references.add(stored.document, stored.position, segments[segment_index])
             self.repetitions.add(stored.document, stored.destinations, stored.position)
             for name in stored.destinations:
                 queue = self.queues.get(name)
@@ -228,7 +241,7 @@ class DocumentStore:
                     queue.count(stored.position, stored.document.size_bytes, stored.document.received_ns)
 
     def close(self) -> None:
-        """Make everything durable. Blocking. Raises `StorageFull` or `StorageError`."""
+        """Flush everything to disk and close the store. Blocks. Raises `StorageFull` or `StorageError`."""
         for queue in self.queues.values():
             queue.close()
         try:
@@ -241,7 +254,7 @@ class DocumentStore:
         for receipt in tuple(self._untold):
             self._settle(receipt, error)
 
-    # What comes in.
+    # Accepting documents.
 
     def put(
         self,
@@ -257,13 +270,18 @@ class DocumentStore:
         translations: Mapping[str, Translation] = _NO_TRANSLATIONS,
         repeated_within_ns: int = 0,
     ) -> Receipt:
-        """Accept a document; see `StoredDocument` for what is said of it.
+        """Accept a document. See `StoredDocument` for the metadata arguments.
 
-        Tell its sender so once the receipt is committed, not before. Without destinations it is only kept.
-        `repeated_within_ns`: the same bytes for the same destinations within this time are a repetition by a
-        sender that missed our answer: they get a receipt, and are stored again only for destinations that
-        refused or discarded them. Raises `StorageFull` if there is no room now and `StorageError` if the disk
-        failed: nothing was accepted then, its object is gone, and the sender must send all of it again.
+        Acknowledge it to its sender only once the receipt is committed. A document without destinations is
+        only stored.
+
+        The same bytes for the same destinations within `repeated_within_ns` are a duplicate from a sender
+        that missed the acknowledgement. A duplicate gets a receipt, but is stored again only for destinations
+        that rejected or discarded it.
+
+        Raises `StorageFull` if there is currently no space, and `StorageError` if the disk has failed. In
+        both cases nothing was accepted, the spool object is deleted, and the sender must resend the whole
+        document.
         """
         names = tuple(sorted(set(destinations)))
         queues = [self._known(name) for name in names]
@@ -273,8 +291,8 @@ class DocumentStore:
             names, stream, queues = missing, stream_of(missing), [self._known(name) for name in missing]
         elif missing is not None:
             self.discard(document)
-            return self.journal.save_cursors(LANE)  # behind the first one, so on disk after it
-        if self.journal.failure is not None:  # not "no room": waiting would not help
+            return self.journal.save_cursors(LANE)  # committed after the original record
+        if self.journal.failure is not None:  # not `StorageFull`, because waiting would not help
             self.discard(document)
             raise self.journal.failure
         try:
@@ -297,7 +315,9 @@ class DocumentStore:
             origin=origin,
             fields=dict(fields),
             note=note,
-            translations={name: one for name, one in translations.items() if one.is_needed},
+            translations={
+                name: translation for name, translation in translations.items() if translation.is_needed
+            },
         )
         batch = to_batch(
             stored=stored,
@@ -314,17 +334,17 @@ class DocumentStore:
         receipt.on_commit(partial(_wake, queues))
         return receipt
 
-    def tell(self, receipt: Receipt, then: Callable[[StorageError | None], None]) -> None:
-        """Call `then` once it is on disk, or with why it will not be."""
+    def tell(self, receipt: Receipt, callback: Callable[[StorageError | None], None]) -> None:
+        """Call `callback` with None once the receipt is committed, or with the error that prevents it."""
         waiting = self._untold.get(receipt)
-        if waiting is None:  # else others wait for the same write
+        if waiting is None:  # otherwise other callbacks are waiting for the same commit
             error = None if receipt.is_committed() else self.journal.failure
             if error is not None or receipt.is_committed():
-                then(error)
+                callback(error)
                 return
             waiting = self._untold[receipt] = deque()
             receipt.on_commit(partial(self._settle, receipt))
-        waiting.append(then)
+        waiting.append(callback)
 
     def _settle(self, receipt: Receipt, error: StorageError | None = None) -> None:
         waiting = self._untold.pop(receipt, None)
@@ -332,12 +352,12 @@ class DocumentStore:
             while waiting:
                 waiting.popleft()(error)
         finally:
-            if waiting:  # one of them raised: the others must still be told
+            if waiting:  # a callback raised: the others must still be called
                 self._untold[receipt] = waiting
                 self._notify(partial(self._settle, receipt, error))
 
     def discard(self, document: Document) -> None:
-        """An object was written to the spool, and there will be no `put` for it."""
+        """Delete the spool object of a document that will not be passed to `put`."""
         if document.data is None:
             self._cleaner.discard(document.digest)
 
@@ -350,19 +370,19 @@ class DocumentStore:
     def _look_for_room(self, document: Document, queues: Iterable[DocumentQueue]) -> None:
         if document.data is not None and len(document.data) > self.settings.inline_bytes_max:
             raise InvariantError(
-                f"{document!r}: at most {self.settings.inline_bytes_max} bytes stand in the journal: write it"
-                " to the spool"
+                f"{document!r}: the journal holds at most {self.settings.inline_bytes_max} bytes inline: "
+                "write it to the spool"
             )
         if document.data is None and not (
             self.spool.is_held(document.digest) or document.digest in self.references
         ):
-            raise StorageError(f"{document!r}: its object is not in the spool any more: send it again")
+            raise StorageError(f"{document!r}: its object is no longer in the spool: send it again")
         is_blocked = self.journal.is_blocked()
-        full = [one for one in queues if not has_room(one, document.size_bytes)]
+        full = [queue for queue in queues if not has_room(queue, document.size_bytes)]
         for queue in queues if is_blocked else full:
             queue.refused += 1
         if is_blocked:
-            raise StorageFull(f"{self.directory}: the disk is full or too slow for what comes in")
+            raise StorageFull(f"{self.directory}: the disk is full or too slow for the incoming documents")
         if full:
             raise StorageFull(why_full(full[0], document.size_bytes))
 
@@ -371,18 +391,20 @@ class DocumentStore:
     def refuse(
         self, queue: DocumentQueue, delivery: Delivery, reason: str, *, parts: tuple[int, ...] = ()
     ) -> Receipt:
-        """The destination will never take this one: put it aside, so that the others go on.
+        """Move a rejected document to the dead-letter queue, so that the others can be delivered.
 
-        `reason` may be read by people and must not have a patient's data. `parts`: as of `Translation`, where
-        others have arrived.
+        `reason` is shown to users and must not contain patient data. `parts` lists the undelivered parts, as
+        in `Translation`, if the others were delivered.
         """
-        aside = queue.name + REFUSED
-        self._queue(aside).max_bytes = queue.max_bytes
-        self._queue(aside).is_configured = queue.is_configured
-        return self.move(queue, delivery, aside, note=reason, parts=parts)
+        dead_letter_name = queue.name + REFUSED
+        self._queue(dead_letter_name).max_bytes = queue.max_bytes
+        self._queue(dead_letter_name).is_configured = queue.is_configured
+        return self.move(queue, delivery, dead_letter_name, note=reason, parts=parts)
 
     def refused(self, name: str) -> DocumentQueue | None:
-        """What a destination refused, as a queue that only a person empties; None where there is nothing."""
+        """Return a destination's dead-letter queue, which only an operator empties, or None
+        if it has none.
+        """
         return self.queues.get(name + REFUSED)
 
     def move(
@@ -394,7 +416,7 @@ class DocumentStore:
         note: str = "",
         parts: tuple[int, ...] = (),
     ) -> Receipt:
-        """Let another queue of the same destination have it instead of this one."""
+        """Move a document from `queue` to another queue of the same destination."""
         translation = delivery.stored.translations.get(destination.removesuffix(REFUSED))
         if translation is not None and parts:
             translation = msgspec.structs.replace(translation, parts=parts)
@@ -409,7 +431,10 @@ class DocumentStore:
         note: str = "",
         translation: Translation | None = None,
     ) -> Receipt:
-        """Deliver a document again that is still there: see `documents`. Raises as `put`."""
+        """Queue a stored document (see `documents`) again for a destination.
+
+        Raises the same errors as `put`.
+        """
         return self.put(
             stored.document,
             destinations=[destination],
@@ -423,22 +448,27 @@ class DocumentStore:
         )
 
     def hold(self, name: str, reason: str) -> None:
-        """Hand out nothing of this queue until it is released, also after a restart. It goes on filling."""
+        """Hold a queue until it is released, even across restarts.
+
+        It still accepts documents but delivers none.
+        """
         self._known(name).held = reason
         self._save_held()
 
     def release(self, name: str) -> None:
-        """Go on where it was held."""
+        """Release a held queue, so that delivery resumes."""
         queue = self._known(name)
         queue.held = None
         self._save_held()
         queue.on_ready()
 
     def forget(self, name: str) -> None:
-        """Give up what a destination refused, or everything that waits for one no longer configured."""
+        """Discard a dead-letter queue, or the queue of a destination that is no longer configured."""
         queue = self._known(name)
         if queue.is_configured and not queue.is_aside:
-            raise ConfigError(f"destination {name} is configured: take it out of the configuration first")
+            raise ConfigError(
+                f"destination {name} is still configured: remove it from the configuration first"
+            )
         if queue.waiting and not queue.is_aside:
             write = self._discarded.add(name, after=queue.low, last=self.journal.end(LANE))
             self.journal.run_soon(LANE, partial(try_to_write, write))
@@ -448,11 +478,13 @@ class DocumentStore:
         self._save_held()
 
     def documents(self, *, after: Position = (0, 0), since_ns: int = 0) -> Iterator[StoredDocument]:
-        """Everything that is still there behind a position, oldest first. Blocking, for any thread.
+        """Yield all stored documents after a position, oldest first. Blocks, and may run on any thread.
 
-        `since_ns`: documents that came in before are not wanted, and may be left out.
+        Documents received before `since_ns` may be omitted.
         """
-        recent = [one.after for one in self.journal.segments(LANE) if one.last_time_ns >= since_ns]
+        recent = [
+            segment.after for segment in self.journal.segments(LANE) if segment.last_time_ns >= since_ns
+        ]
         after = max(after, recent[0]) if recent else after
         reader = self.journal.reader(LANE, after)
         try:
@@ -463,18 +495,21 @@ class DocumentStore:
             reader.close()
 
     def _save_held(self) -> None:
-        held = {queue.name: queue.held for queue in self.queues.values() if queue.held is not None}
-        write = partial(write_held, self.directory / HELD, self._filesystem, held)
+        hold_reasons = {queue.name: queue.held for queue in self.queues.values() if queue.held is not None}
+        write = partial(write_held, self.directory / HELD, self._filesystem, hold_reasons)
         self.journal.run_soon(LANE, partial(try_to_write, write))
 
     def size_bytes(self) -> int:
-        """Of all documents on disk."""
+        """Return the total size of the documents on disk."""
         return sum(segment.size for segment in self.journal.segments(LANE)) + self.references.total_bytes()
 
-    # Care.
+    # Maintenance.
 
     def maintain(self) -> None:
-        """What time brings: ages, bounds, saved cursors, objects that nobody wants. No I/O."""
+        """Do the periodic work: apply age and size limits, save cursors and release unreferenced objects.
+
+        Does no I/O.
+        """
         for queue in self.queues.values():
             queue.maintain()
         if self.journal.failure is None:

@@ -17,14 +17,14 @@ _log = logging.getLogger("gateway.documents")
 
 
 async def take_over(service: DocumentService, other: DocumentService) -> None:
-    """Move each queue of `other`, in order. Neither service may have senders. Raises `StorageError`.
+    """Move each queue of `other` to `service`, in order. Neither may have senders. Raises `StorageError`.
 
-    The documents get new ids, because two journals can use the same ones. After a crash it can be repeated:
-    what already waits in `service` is not copied again.
+    The documents get new IDs, because two journals can use the same ones. This can be repeated after a crash:
+    documents that are already waiting in `service` are not copied again.
     """
     (store, worker), (source, _) = service.opened(), other.opened()
     for opened in (store, source):
-        await committed(opened.journal.save_cursors(LANE), opened)  # only that can be read
+        await committed(opened.journal.save_cursors(LANE), opened)  # only committed records can be read
     count = 0
     for name, queue in source.queues.items():
         if not queue.waiting:
@@ -47,7 +47,7 @@ async def take_over(service: DocumentService, other: DocumentService) -> None:
     await committed(source.journal.save_cursors(LANE), source)
     if count:
         facts = {"from": str(source.directory), "documents": count}
-        _log.warning("waiting documents were taken over from the other journal", extra=facts)
+        _log.warning("waiting documents were imported from the other journal", extra=facts)
 
 
 def _key(stored: StoredDocument) -> tuple[str, int]:

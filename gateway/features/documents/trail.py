@@ -1,4 +1,4 @@
-"""Who has to know of every document that comes in and goes out: the audit."""
+"""The interface through which every received and delivered document is reported to the audit log."""
 
 from __future__ import annotations
 
@@ -11,58 +11,76 @@ from gateway.features.documents.records import StoredDocument
 
 
 class DocumentTrail(Protocol):
-    """The methods that are not coroutines return at once, and raise nothing."""
+    """An audit trail for documents.
+
+    The methods that are not coroutines return immediately and never raise.
+    """
 
     def received(
         self, position: Position, document: Document, *, source: str, sender: str, label: str
     ) -> None:
-        """It is on disk. `sender`: who brought it, where the source knows that."""
+        """Record that a document was received and is on disk.
+
+        `sender` identifies the peer, if the source knows it.
+        """
         ...
 
-    def answered(self, stored: StoredDocument, destination: str, refusal: str | None) -> None:
-        """The destination has seen it, and took it or said why not. Call `sync` before acting on that."""
+    def answered(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:
+        """Record that a destination accepted or rejected a document.
+
+        Call `sync` before acting on the response.
+        """
         ...
 
     async def sync(self) -> None:
-        """Return once all lines so far are on disk. Raises `StorageError`; the lines are kept for a retry."""
+        """Wait until all records so far are on disk.
+
+        Raises `StorageError`; the records are kept for a retry.
+        """
         ...
 
     def read(self, position: Position, *, source: str, by: str) -> None:
-        """Another system asked the source for it. `by`: who, where the source knows that."""
+        """Record that another system read a document from the source.
+
+        `by` identifies it, if the source knows it.
+        """
         ...
 
-    def searched(self, places: Sequence[str], *, source: str, by: str) -> None:
-        """Another system looked for text at these places of documents."""
+    def searched(self, field_paths: Sequence[str], *, source: str, by: str) -> None:
+        """Record that another system searched documents at these field paths."""
         ...
 
     async def accessed(
-        self, did: str, *, source: str, by: str, resources: Sequence[str], places: Sequence[str]
+        self, action: str, *, source: str, by: str, resources: Sequence[str], places: Sequence[str]
     ) -> None:
-        """As `AccessAudit.accessed`: on disk when this returns. Raises `StorageError`."""
+        """Record an access like `AccessAudit.accessed`.
+
+        It is on disk when this returns. Raises `StorageError`.
+        """
         ...
 
 
 class NoTrail:
-    """Implements `DocumentTrail` where nobody has to know."""
+    """A `DocumentTrail` that records nothing."""
 
     def received(
         self, position: Position, document: Document, *, source: str, sender: str, label: str
     ) -> None:
-        """Forgotten."""
+        """Do nothing."""
 
-    def answered(self, stored: StoredDocument, destination: str, refusal: str | None) -> None:
-        """Forgotten."""
+    def answered(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:
+        """Do nothing."""
 
     async def sync(self) -> None:
         """Do nothing."""
 
     def read(self, position: Position, *, source: str, by: str) -> None:
-        """Forgotten."""
+        """Do nothing."""
 
-    def searched(self, places: Sequence[str], *, source: str, by: str) -> None:
-        """Forgotten."""
+    def searched(self, field_paths: Sequence[str], *, source: str, by: str) -> None:
+        """Do nothing."""
 
     async def accessed(
-        self, did: str, *, source: str, by: str, resources: Sequence[str], places: Sequence[str]
+        self, action: str, *, source: str, by: str, resources: Sequence[str], places: Sequence[str]
     ) -> None:
-        """Forgotten."""
+        """Do nothing."""

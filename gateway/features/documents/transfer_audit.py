@@ -1,7 +1,7 @@
-"""The audit of documents themselves: a line for each that came in, went out, or was read by another system.
+"""The audit log of document transfers: a record for each document received, sent, or read by another system.
 
-The answer of a destination is synced before the queue acts on it. Other lines wait for the next sync, at most
-a second. After a crash the lines about received documents are restored from the journal.
+A destination's response is synced before the queue acts on it. Other records wait for the next sync, at most
+a second. After a crash, the records of received documents are restored from the journal.
 """
 
 from __future__ import annotations
@@ -33,17 +33,17 @@ from gateway.features.documents.router import DocumentService
 
 _log = logging.getLogger("gateway.documents")
 
-STEM: Final = "traffic"  # of the files in `audit`
+STEM: Final = "traffic"  # name prefix of the files in `audit`
 FILE_BYTES_MAX: Final = 8 << 20
 FILES_MAX: Final = 64
 GATHER_S: Final = 1.0
-# Limit (Documents): Audit lines that wait for the disk.
-# Beyond: Further lines are only counted.
-WAITING_MAX: Final = 100_000  # lines, while the disk takes none
+# Limit (Documents): Audit records that are waiting to be written to disk.
+# Beyond: Further records are only counted.
+WAITING_MAX: Final = 100_000  # records buffered while the disk accepts no writes
 
 
 class AuditTrail:
-    """Implements `DocumentTrail`, for any thread; the rest is for the event loop."""
+    """Implements `DocumentTrail` for use from any thread. The other methods are for the event loop."""
 
     def __init__(self, filesystem: FileSystem, state: Path, *, clock: Clock) -> None:
         self._clock: Final = clock
@@ -53,12 +53,15 @@ class AuditTrail:
         self._reserve: Final = DiskReserve(filesystem, state / AUDIT_RESERVE)
         self._waiting: Final[deque[tuple[int, dict[str, Any]]]] = deque()
         self._left_out = 0
-        self._worker: Worker | None = None  # commands do not wait for these lines
+        self._worker: Worker | None = None  # dedicated, so that commands never wait for these writes
         self._trouble = ""
         self._is_reserve_reported = False
 
     async def open(self, service: DocumentService) -> None:
-        """Add what came in before a crash and has no line. Raises `StorageError`."""
+        """Open the log, and add the records of received documents that a crash lost.
+
+        Raises `StorageError`.
+        """
         worker = self._worker = Worker("documents-audit")
         store, _ = service.opened()
         end = store.journal.end(LANE)
@@ -72,100 +75,100 @@ class AuditTrail:
             self._add("started", id=id_text(end))
 
         await worker.run(catch_up)
-        await self.write()  # a crash within the first second needs it, too
+        await self.write()  # needed to recover from a crash within the first second
 
     async def run(self) -> None:
-        """Write until cancelled."""
+        """Write the buffered records periodically until cancelled."""
         while True:
             await asyncio.sleep(GATHER_S)
             await self.write()
 
     async def write(self) -> None:
-        """All lines so far are on disk, or said to be not."""
-        with suppress(StorageError):  # `sync` has logged it, and the lines wait for the next attempt
+        """Write the buffered records to disk. A failure is logged instead of raised."""
+        with suppress(StorageError):  # `sync` has logged it, and the records are kept for the next attempt
             await self.sync()
 
     async def sync(self) -> None:
-        """As `DocumentTrail.sync`. Concurrent callers share a sync."""
+        """Implement `DocumentTrail.sync`. Concurrent callers share one sync."""
         if not self._waiting:
             return
         if self._worker is None:
-            raise StorageError("the audit of documents is closed")
+            raise StorageError("the document audit log is closed")
         try:
             await self._worker.run(self._write)
         except StorageError as error:
             if not self._trouble:
-                _log.error("the audit of documents cannot be written", extra={"reason": str(error)})
+                _log.error("cannot write the document audit log", extra={"reason": str(error)})
             self._trouble = str(error)
             raise
         self._trouble = ""
 
     async def close(self) -> None:
-        """Once no document comes or goes any more."""
+        """Flush and close the log. Call this after all transfers have ended."""
         await self.write()
         if self._worker is not None:
             self._worker.close()
             self._worker = None
         self._series.close()
 
-    # What is told
+    # Recording events
 
     def received(
         self, position: Position, document: Document, *, source: str, sender: str, label: str
     ) -> None:
-        """As `DocumentTrail.received`."""
+        """Record a received document. See `DocumentTrail.received`."""
         self._came(position, document, source=source, label=label, sender=sender)
 
-    def answered(self, stored: StoredDocument, destination: str, refusal: str | None) -> None:
-        """As `DocumentTrail.answered`."""
-        did = "delivered" if refusal is None else "refused"
-        said = {"did": did, "id": id_text(stored.id), "destination": destination, "reason": refusal}
-        self._waiting.append((self._clock.wall_ns(), said))  # never left out: its sender waits for `sync`
+    def answered(self, stored: StoredDocument, destination: str, rejection: str | None) -> None:
+        """Record a destination's response. See `DocumentTrail.answered`."""
+        action = "delivered" if rejection is None else "refused"
+        fields = {"did": action, "id": id_text(stored.id), "destination": destination, "reason": rejection}
+        self._waiting.append((self._clock.wall_ns(), fields))  # never dropped: its sender waits for `sync`
 
     def read(self, position: Position, *, source: str, by: str) -> None:
-        """As `DocumentTrail.read`."""
+        """Record a read by another system. See `DocumentTrail.read`."""
         self._add("read", id=id_text(position), source=source, by=by)
 
-    def searched(self, places: Sequence[str], *, source: str, by: str) -> None:
-        """As `DocumentTrail.searched`."""
-        self._add("search", source=source, by=by, places=places)
+    def searched(self, field_paths: Sequence[str], *, source: str, by: str) -> None:
+        """Record a search by another system. See `DocumentTrail.searched`."""
+        self._add("search", source=source, by=by, places=field_paths)
 
     async def accessed(
-        self, did: str, *, source: str, by: str, resources: Sequence[str], places: Sequence[str]
+        self, action: str, *, source: str, by: str, resources: Sequence[str], places: Sequence[str]
     ) -> None:
-        """As `DocumentTrail.accessed`. Those who ask at the same time share a sync."""
+        """Record an access durably; see `DocumentTrail.accessed`. Concurrent callers share one sync."""
         if self._worker is None or len(self._waiting) >= WAITING_MAX:
-            raise StorageError("the audit takes nothing now")
-        self._add(did, source=source, by=by, resources=resources, places=places)
+            raise StorageError("the audit log cannot accept records at the moment")
+        self._add(action, source=source, by=by, resources=resources, places=places)
         await self.write()
         if self._trouble:
-            raise StorageError(f"the audit cannot be written: {self._trouble}")
+            raise StorageError(f"cannot write the audit log: {self._trouble}")
 
-    # Parts
+    # Helpers
 
-    def _came(self, position: Position, document: Document, **said: str) -> None:
+    def _came(self, position: Position, document: Document, **fields: str) -> None:
         self._add(
             "received",
             at_ns=document.received_ns,
             id=id_text(position),
-            **said,
+            **fields,
             type=document.type,
             bytes=document.size_bytes,
             sha256=document.digest,
         )
 
-    def _add(self, did: str, *, at_ns: int = 0, **said: Any) -> None:
+    def _add(self, action: str, *, at_ns: int = 0, **fields: Any) -> None:
         if len(self._waiting) < WAITING_MAX:
-            self._waiting.append((at_ns or self._clock.wall_ns(), {"did": did, **said}))
+            self._waiting.append((at_ns or self._clock.wall_ns(), {"did": action, **fields}))
         else:
             self._left_out += 1
 
     def _write(self) -> None:
-        """On the thread."""
+        """Write and sync the buffered records. Runs on the worker thread."""
         waiting, left_out = self._waiting.copy(), self._left_out
         if not waiting:  # an earlier job has written them
             return
-        lines = [_line(at_ns, said) for at_ns, said in waiting]
+        lines = [_line(at_ns, fields) for at_ns, fields in waiting]
         if left_out:
             lines.append(_line(self._clock.wall_ns(), {"did": "left out", "documents": left_out}))
         self._append(b"".join(lines))
@@ -174,7 +177,7 @@ class AuditTrail:
         self._left_out -= left_out
 
     def _append(self, data: bytes) -> None:
-        """Write and sync, using the reserve if the disk is full. Runs on the thread."""
+        """Write and sync, using the reserve if the disk is full. Runs on the worker thread."""
         try:
             self._series.append(data, sync=True)
         except StorageFull:
@@ -189,20 +192,20 @@ class AuditTrail:
             return bool(change())
         except OSError as error:  # the audit itself may still work
             if not self._is_reserve_reported:
-                _log.warning("no disk space can be reserved for the audit", extra={"reason": str(error)})
+                _log.warning("cannot reserve disk space for the audit log", extra={"reason": str(error)})
             self._is_reserve_reported = True
             return False
 
 
-def _line(at_ns: int, said: dict[str, Any]) -> bytes:
-    line = {"time": rfc3339(at_ns), **{key: value for key, value in said.items() if value}}
+def _line(at_ns: int, fields: dict[str, Any]) -> bytes:
+    line = {"time": rfc3339(at_ns), **{key: value for key, value in fields.items() if value}}
     return msgspec.json.encode(line) + b"\n"
 
 
 def _last(newest_first: Iterable[bytes]) -> Position | None:
-    """Return the position up to which every received document has its line."""
+    """Return the position up to which every received document has an audit record."""
     for line in newest_first:
-        said = msgspec.json.decode(line)
-        if said["did"] in {"received", "started"}:
-            return id_of(said["id"])
+        record = msgspec.json.decode(line)
+        if record["did"] in {"received", "started"}:
+            return id_of(record["id"])
     return None

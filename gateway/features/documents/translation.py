@@ -1,4 +1,4 @@
-"""What is sent to a destination instead of a document: what maps write of it."""
+"""Translates a document with maps into the messages that are sent to a destination instead of it."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from gateway.core.poison import isolated
 from gateway.pipeline.translate.document import DocumentTranslator, WrittenMessage
 from gateway.pipeline.translate.document_zone import NO_ZONE, SourceZone
 
-AS_IT_IS: Final = ""  # among the names of maps: the document itself
+AS_IT_IS: Final = ""  # the map name that stands for the unmodified document
 
 
 class Translation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Of one document, for one destination."""
+    """The maps to apply to one document for one destination."""
 
-    maps: tuple[str, ...]  # by name, `AS_IT_IS` for the document itself; empty: no route takes it there
-    parts: tuple[int, ...] = ()  # of what they write, counted from 1: those still to be sent; empty: all
+    maps: tuple[str, ...]  # map names, or `AS_IT_IS`; empty if no route leads to the destination
+    parts: tuple[int, ...] = ()  # numbers, from 1, of the output parts still to be sent; empty for all
 
     @property
     def is_needed(self) -> bool:
-        """Whether something else than the document itself is sent."""
+        """Whether anything other than the unmodified document is sent."""
         return self.maps != (AS_IT_IS,)
 
 
@@ -37,33 +37,36 @@ def written(
     *,
     needs_topic: bool = True,
 ) -> dict[int, WrittenMessage]:
-    """What is to be sent, by number; the document itself has no topic.
+    """Translate a document and return the messages to send, by part number.
 
-    `load(most)`: its bytes, or at least the first `most` of them where that is not 0; may block.
-    `zone` and `needs_topic`: see `DocumentTranslator.forward`.
+    The unmodified document has no topic.
 
-    Raises `ValueError`, for people, with nothing of the document in it, where it cannot be translated.
+    `load(n)` returns at least the first n bytes of the document, or all of them if n is 0; it may block. For
+    `zone` and `needs_topic`, see `DocumentTranslator.forward`.
+
+    Raises `ValueError` if the document cannot be translated. The message is for users and contains no
+    document content.
     """
     if not translation.maps:
-        raise ValueError("no route takes it there")
-    found: list[WrittenMessage] = []
+        raise ValueError("no route sends this document to this destination")
+    messages: list[WrittenMessage] = []
     for name in translation.maps:
         if name == AS_IT_IS:
-            found.append(WrittenMessage(b"", document))
+            messages.append(WrittenMessage(b"", document))
             continue
         translator = translators.get(name)
         if translator is None:
-            raise ValueError(f"map {name}: no route names it any more")
+            raise ValueError(f"map {name}: no longer used by any route")
         try:
             with isolated(ValueError, StorageError, OSError):
                 readable = _readable(document, translator, load)
-                found += translator.forward(readable, zone, needs_topic=needs_topic)
+                messages += translator.forward(readable, zone, needs_topic=needs_topic)
         except ValueError as error:
             raise ValueError(f"map {name}: {error}") from None
-    if not found:
-        raise ValueError(f"map {', '.join(translation.maps)}: writes nothing of it")
-    numbered = dict(enumerate(found, 1))
-    if not set(translation.parts) <= numbered.keys():  # the map writes less than it did
+    if not messages:
+        raise ValueError(f"map {', '.join(translation.maps)}: produced no output for this document")
+    numbered = dict(enumerate(messages, 1))
+    if not set(translation.parts) <= numbered.keys():  # the map now produces fewer parts than before
         return numbered
     return {number: numbered[number] for number in translation.parts or numbered}
 
@@ -71,11 +74,11 @@ def written(
 def unfit(
     document: Document, translators: Iterable[tuple[str, DocumentTranslator]], load: Callable[[int], bytes]
 ) -> frozenset[str]:
-    """Names of the maps that are for other documents. `load` as for `written`.
+    """Return the names of the maps that do not apply to the document. `load` is as for `written`.
 
-    A map that fails is not among them: the reason is given where the document was to be sent.
+    A map that fails is not included, so that its error is reported when the document is sent.
     """
-    return frozenset(name for name, one in translators if not _may_fit(one, document, load))
+    return frozenset(name for name, translator in translators if not _may_fit(translator, document, load))
 
 
 def _may_fit(translator: DocumentTranslator, document: Document, load: Callable[[int], bytes]) -> bool:
@@ -97,13 +100,13 @@ def _may_fit(translator: DocumentTranslator, document: Document, load: Callable[
 
 
 def _head_bytes(translator: DocumentTranslator) -> int:
-    """How much of a document it needs; 0: all."""
+    """Return how many leading bytes of a document the translator needs, or 0 for all."""
     kind: object = translator.kind
     return kind.head_bytes if isinstance(kind, HeadedKind) else 0
 
 
 def _readable(document: Document, translator: DocumentTranslator, load: Callable[[int], bytes]) -> Document:
-    """With its bytes, or with the first ones where they are enough."""
+    """Return the document with its bytes loaded, or only its leading bytes if those are enough."""
     head_bytes = _head_bytes(translator)
     if document.data is not None or (document.size_bytes > translator.bytes_max and not head_bytes):
         return document

@@ -1,4 +1,4 @@
-"""Queues and documents as they are shown. Nothing of what is in documents."""
+"""Builds the API views and warnings for queues and documents. They contain no document content."""
 
 from __future__ import annotations
 
@@ -18,21 +18,21 @@ from gateway.features.documents.records import id_text
 from gateway.features.documents.router import QueueStatus
 from gateway.features.documents.search import FoundDocument
 
-STILL_S: Final = 60.0  # a queue that stands still for less is nobody's concern yet
+STILL_S: Final = 60.0  # a queue is reported only after it has stalled for this long
 
 
 def queue_view(
     queue: QueueStatus, *, driver: str, now_ns: int, counters: Mapping[str, int]
 ) -> DocumentQueueView:
-    """One destination."""
+    """Return the API view of one destination's queue."""
     state: QueueState = "waiting" if queue.trouble else "ok"
     reason = queue.trouble or (
-        f"{queue.unconfirmed} are sent, not confirmed yet" if queue.unconfirmed else ""
+        f"{queue.unconfirmed} sent, awaiting confirmation" if queue.unconfirmed else ""
     )
     if queue.held is not None:
         state, reason = "held", queue.held
     if not queue.is_configured:
-        state, reason = "removed", "the configuration has no such destination now"
+        state, reason = "removed", "this destination is no longer configured"
     return DocumentQueueView(
         name=queue.name,
         driver=driver,
@@ -49,7 +49,7 @@ def queue_view(
 
 
 def warnings_of(view: DocumentsView) -> Iterator[str]:
-    """What somebody should see to: nothing arrives, a queue stands still, something was refused."""
+    """Yield the warnings about failed sources, stalled queues and dead-lettered documents."""
     for source in view.sources:
         if source.trouble:
             yield source_warning(source.name, source.trouble)
@@ -57,9 +57,9 @@ def warnings_of(view: DocumentsView) -> Iterator[str]:
         yield from queue_warnings(queue)
 
 
-def source_warning(name: str, trouble: str) -> str:
+def source_warning(name: str, error: str) -> str:
     """Return the warning for a source that does not work."""
-    return f"nothing arrives from {name}: {trouble}"
+    return f"no documents are arriving from {name}: {error}"
 
 
 def queue_warnings(queue: DocumentQueueView) -> Iterator[str]:
@@ -67,33 +67,33 @@ def queue_warnings(queue: DocumentQueueView) -> Iterator[str]:
     waits_s = queue.oldest_s or 0.0
     if queue.waiting and queue.state == "removed":
         yield (
-            f"{queue.waiting} wait for {queue.name}: {queue.reason}; restore it, or find them with"
-            f" `gateway documents list --for {queue.name} --outcome waiting`, send them with"
-            f" `gateway documents replay DESTINATION ID…`, then run `gateway documents forget {queue.name}`"
+            f"{queue.waiting} waiting for {queue.name}: {queue.reason}; restore it, or find them with "
+            f"`gateway documents list --for {queue.name} --outcome waiting`, send them with `gateway "
+            f"documents replay DESTINATION ID…`, then run `gateway documents forget {queue.name}`"
         )
     elif queue.waiting and queue.state != "ok" and waits_s >= STILL_S:
-        why = f"held: {queue.reason}" if queue.state == "held" else queue.reason
-        yield f"{queue.waiting} wait for {queue.name} for {duration(waits_s)}: {why}"
+        reason = f"held: {queue.reason}" if queue.state == "held" else queue.reason
+        yield f"{queue.waiting} waiting for {queue.name} for {duration(waits_s)}: {reason}"
     if queue.refused:
-        yield f"{queue.refused} refused by {queue.name}: see `gateway documents list --outcome refused`"
+        yield f"{queue.refused} rejected by {queue.name}: see `gateway documents list --outcome refused`"
 
 
-def list_view(found: Sequence[FoundDocument], left_out: int) -> DocumentList:
-    """Those that are shown, and how many more match."""
-    return DocumentList(documents=tuple(map(document_view, found)), left_out=left_out)
+def list_view(matches: Sequence[FoundDocument], left_out: int) -> DocumentList:
+    """Return the API view of search results. `left_out` is the number of further matches."""
+    return DocumentList(documents=tuple(map(document_view, matches)), left_out=left_out)
 
 
-def document_view(found: FoundDocument) -> DocumentView:
-    """One, without its content."""
+def document_view(match: FoundDocument) -> DocumentView:
+    """Return the API view of one document, without its content."""
     return DocumentView(
-        id=id_text(found.id),
-        received=rfc3339(found.received_ns),
-        source=found.source,
-        type=found.type,
-        label=found.label,
-        size_bytes=found.size_bytes,
+        id=id_text(match.id),
+        received=rfc3339(match.received_ns),
+        source=match.source,
+        type=match.type,
+        label=match.label,
+        size_bytes=match.size_bytes,
         outcomes={
             name: OutcomeView(state=outcome.state, reason=outcome.reason, maps=outcome.maps)
-            for name, outcome in found.outcomes.items()
+            for name, outcome in match.outcomes.items()
         },
     )

@@ -1,7 +1,7 @@
-"""`/v1/explain`: a value's whole way through the running gateway, or what a command would come to.
+"""`/v1/explain`: traces a value through the running gateway, or shows what a command would do.
 
-`?tag=DEVICE/TAG` alone shows the value as it is now; `raw` (hexadecimal) or `value` put another one in its
-place, and `write` goes the other way. Nothing is read, sent or written for it.
+`?tag=DEVICE/TAG` alone traces the current value. `raw` (hexadecimal) or `value` substitutes another input,
+and `write` traces a command to the device. Nothing is read from a device, sent or written.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from gateway.features.explain.service import ExplainService
 
 
 class ExplainQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """At most one of the last three."""
+    """The tag to explain, with at most one of `raw`, `value` and `write`."""
 
     tag: Annotated[str, about("device/tag")]
-    raw: Annotated[str, about("Bytes of the device as hexadecimal digits, instead of those it has.")] = ""
-    value: Annotated[str, about("A value, instead of the one there is.")] = ""
-    write: Annotated[str, about("A value to be written: nothing is.")] = ""
+    raw: Annotated[str, about("Device bytes in hexadecimal, to use instead of the current ones.")] = ""
+    value: Annotated[str, about("A value to use instead of the current one.")] = ""
+    write: Annotated[str, about("The value of a simulated command. Nothing is written.")] = ""
 
 
 def routes(ports: Ports) -> tuple[Route, ...]:
-    """Return the route."""
+    """Return the `/explain` route."""
     service = ExplainService(ports)
 
     def explain(request: Request) -> Answer:
@@ -46,7 +46,7 @@ def routes(ports: Ports) -> tuple[Route, ...]:
             path="/explain",
             role=Role.VIEWER,
             handle=explain,
-            summary="A value's way.",
+            summary="Trace a value from the device to the messages, or a command to the device.",
             served=Listener.API | Listener.V1,
             query=ExplainQuery,
             gives=Explanation,
@@ -55,7 +55,7 @@ def routes(ports: Ports) -> tuple[Route, ...]:
 
 
 def question_of(query: str) -> Question:
-    """The question in a URL's query. Raises ValueError, for people."""
+    """Parse a URL's query string into an explain request. Raises `ValueError` with a user-facing message."""
     fields = parameters(query, KEYS, repeated=KEYS)
     if "tag" not in fields:
         raise ValueError("no tag, expected tag=DEVICE/TAG")

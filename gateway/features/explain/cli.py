@@ -1,4 +1,6 @@
-"""`gateway explain` and `gateway what-if`: how a value is made, and what other inputs would give."""
+"""`gateway explain` and `gateway what-if`: show how a value is derived, and what other inputs
+would produce.
+"""
 
 from __future__ import annotations
 
@@ -30,13 +32,13 @@ _COLOURS: Final = {"good": "green", "uncertain": "yellow", "bad": "red"}
 _OUTCOME_STYLES: Final = {"good": "", "uncertain": "yellow", "bad": "red"}
 
 
-@click.command(short_help="Show how a value is made, from registers to messages.")
+@click.command(short_help="Trace a value from registers to messages.")
 @click.argument("tag", metavar="TAG")
 @click.argument("site", type=click.Path(path_type=Path, exists=True), metavar="[DIR]", required=False)
 @click.option("--raw", metavar="HEX", help="Start with these bytes from the device: '0x42 0x94'.")
 @click.option("--value", help="Start with this value from the driver.")
 @click.option("--write", metavar="VALUE", help="Show what a command with this value would do. Sends nothing.")
-@click.option("--json", "as_json", is_flag=True, help="For a program.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @url_option
 def explain(
     tag: str,
@@ -44,68 +46,72 @@ def explain(
     raw: str | None,
     value: str | None,
     write: str | None,
-    as_json: bool,  # noqa: FBT001 - click hands flags over as they are
+    as_json: bool,  # noqa: FBT001 - click passes flags as bools
     url: str,
 ) -> None:
-    """Show each step from the device to the messages for TAG (DEVICE/TAG): live, from the running gateway, or
-    with the configuration in DIR and a given value."""
+    """Trace a value from registers to messages.
+
+    Shows each step from the device to the messages for TAG (DEVICE/TAG): live from the running gateway, or
+    with the configuration in DIR and a given value.
+    """
     from gateway.features.explain.payloads import Question
 
-    question = Question(tag=tag, raw=raw, value=value, write=write)
-    raise SystemExit(explain_tag(question, site=site, url=url, as_json=as_json))
+    request = Question(tag=tag, raw=raw, value=value, write=write)
+    raise SystemExit(explain_tag(request, site=site, url=url, as_json=as_json))
 
 
-@click.command("what-if", short_help="Show what calculated tags would be with other values.")
+@click.command("what-if", short_help="Preview calculated tags with other inputs.")
 @click.argument("words", metavar="DEVICE/TAG=VALUE...", nargs=-1, required=True)
 @config_option
 @url_option
 def what_if_command(words: tuple[str, ...], config: Path | None, url: str) -> None:
-    """Show what calculated tags of a running gateway would be if other tags had these values.
+    """Preview calculated tags with other inputs.
 
-    Nothing is written.
+    Shows what the calculated tags of a running gateway would be if other tags had these values. Nothing is
+    written.
     """
     show_what_if(words, config=config, url=url)
 
 
-def explain_tag(question: Question, *, site: Path | None, url: str, as_json: bool) -> int:
-    """Explain with the files in `site`, else ask the gateway at `url`. Raises `GatewayError`.
+def explain_tag(request: Question, *, site: Path | None, url: str, as_json: bool) -> int:
+    """Explain a tag using the configuration in `site`, or else the gateway at `url`. Raises `GatewayError`.
 
-    Returns the exit code: 1 where a command would be refused.
+    Return the exit code, which is 1 if a command would be rejected.
     """
     from gateway.features.explain.payloads import checked
     from gateway.terminal.console import Console
 
     try:
-        found = ask(url, checked(question)) if site is None else from_files(site, checked(question))
+        explanation = ask(url, checked(request)) if site is None else from_files(site, checked(request))
     except ValueError as error:
         raise GatewayError(str(error)) from None
     if as_json:
-        sys.stdout.buffer.write(msgspec.json.format(msgspec.json.encode(found), indent=2) + b"\n")
+        sys.stdout.buffer.write(msgspec.json.format(msgspec.json.encode(explanation), indent=2) + b"\n")
     else:
-        show(found, Console(highlight=False))
-    return 1 if found.refused else 0
+        show(explanation, Console(highlight=False))
+    return 1 if explanation.refused else 0
 
 
-def ask(url: str, question: Question) -> Explanation:
-    """What the gateway at `url` says."""
+def ask(url: str, request: Question) -> Explanation:
+    """Request an explanation from the gateway at `url`."""
     from gateway.features.explain.payloads import PATH, Explanation
     from gateway.terminal.gateway_client import GatewayClient
 
-    fields = {name: text for name, text in msgspec.structs.asdict(question).items() if text is not None}
+    fields = {name: text for name, text in msgspec.structs.asdict(request).items() if text is not None}
     client = GatewayClient(url)
     try:
         return client.query(PATH, fields, Explanation)
     except LinkError as error:
         raise LinkError(
-            f"no gateway answers at {url}: {str(error).rpartition(': ')[2]}. `--url` says where it listens; "
-            f"`gateway explain {question.tag} DIR` needs none"
+            f"no gateway responds at {url}: {str(error).rpartition(': ')[2]}. Use `--url` to set its "
+            f"address; `gateway explain {request.tag} DIR` works without a running gateway"
         ) from error
     finally:
         client.close()
 
 
-def from_files(site: Path, question: Question) -> Explanation:
-    """What the configuration there would make of it. Raises ValueError, `ConfigError`."""
+def from_files(site: Path, request: Question) -> Explanation:
+    """Build an explanation from the configuration in `site`. Raises `ValueError` or `ConfigError`."""
     from gateway.aio.clock import SystemClock
     from gateway.config.load import load
     from gateway.features.explain.guide import Guide
@@ -123,54 +129,56 @@ def from_files(site: Path, question: Question) -> Explanation:
         objection=stage.objection,
         command_topics=stage.topics_of,
     )
-    return guide.explain(question)
+    return guide.explain(request)
 
 
-def show(found: Explanation, console: Console) -> None:
-    """For people: the value, each step with what comes out of it, and what is sent."""
+def show(explanation: Explanation, console: Console) -> None:
+    """Print an explanation: the value, each step with its result, and the messages that are sent."""
     from rich.padding import Padding
     from rich.text import Text
 
-    console.print(_head(found))
-    if found.description:
-        console.print(Text(found.description, style="dim"))
-    if found.steps:
-        console.print(Padding(_steps(found), (1, 0, 0, 2), expand=False))
-    if found.way == "write":
-        _show_end_of_command(found, console)
+    console.print(_head(explanation))
+    if explanation.description:
+        console.print(Text(explanation.description, style="dim"))
+    if explanation.steps:
+        console.print(Padding(_steps(explanation), (1, 0, 0, 2), expand=False))
+    if explanation.way == "write":
+        _show_end_of_command(explanation, console)
         return
-    for message in found.messages:
+    for message in explanation.messages:
         console.print()
         _show_message(message, console)
-    if not found.messages:
+    if not explanation.messages:
         console.print("\nno `publish` rule sends it", style="yellow")
 
 
-def _head(found: Explanation) -> Text:
+def _head(explanation: Explanation) -> Text:
     from rich.text import Text
 
-    value = _text(found.value) + (f" {found.unit}" if found.unit and found.value is not None else "")
-    head = Text(found.tag, style="bold")
-    if found.way == "write":
+    value = _text(explanation.value) + (
+        f" {explanation.unit}" if explanation.unit and explanation.value is not None else ""
+    )
+    head = Text(explanation.tag, style="bold")
+    if explanation.way == "write":
         return head.append(" \N{LEFTWARDS ARROW} ").append(value, style="bold cyan")
     head.append("  ").append(value, style="bold cyan")
-    if found.text is not None:
-        head.append(f" {found.text}", style="cyan")
-    head.append("  ").append(found.quality, style=_COLOURS[found.quality.partition("/")[0]])
-    if found.source == "given":
+    if explanation.text is not None:
+        head.append(f" {explanation.text}", style="cyan")
+    head.append("  ").append(explanation.quality, style=_COLOURS[explanation.quality.partition("/")[0]])
+    if explanation.source == "given":
         return head.append("  as given", style="dim")
-    age = "never read" if found.age_s is None else f"read {found.age_s:.1f} s ago"
+    age = "never read" if explanation.age_s is None else f"read {explanation.age_s:.1f} s ago"
     return head.append(f"  live, {age}", style="dim")
 
 
-def _steps(found: Explanation) -> Table:
+def _steps(explanation: Explanation) -> Table:
     from rich.table import Table
 
     table = Table.grid(padding=(0, 2, 0, 0))
     table.add_column(no_wrap=True, style="dim")
     table.add_column(overflow="fold", style="bold", max_width=47)
     table.add_column(overflow="fold")
-    for step in found.steps:
+    for step in explanation.steps:
         table.add_row(step.name, "" if step.value is None else _text(step.value), step.how)
     return table
 
@@ -183,18 +191,18 @@ def _show_message(message: Message, console: Console) -> None:
     console.print(head, soft_wrap=True)
     retained = ", retained" if message.retain else ""
     payload = message.payload.replace("\n", "\n  ")
-    console.print(Text(f"  {payload}", style="cyan"), soft_wrap=True)  # whole, to be copied
-    how = f"{message.uplink}, {message.format}, QoS {message.qos}{retained}: {message.report}"
-    console.print(Padding(Text(how, style="dim"), (0, 0, 0, 2), expand=False))
+    console.print(Text(f"  {payload}", style="cyan"), soft_wrap=True)  # not wrapped, so that it can be copied
+    details = f"{message.uplink}, {message.format}, QoS {message.qos}{retained}: {message.report}"
+    console.print(Padding(Text(details, style="dim"), (0, 0, 0, 2), expand=False))
 
 
-def _show_end_of_command(found: Explanation, console: Console) -> None:
+def _show_end_of_command(explanation: Explanation, console: Console) -> None:
     from rich.text import Text
 
     console.print()
-    if found.refused:
-        console.print(Text("refused: ", style="bold red").append(found.refused, style="not bold red"))
-    for topic in found.topics:
+    if explanation.refused:
+        console.print(Text("refused: ", style="bold red").append(explanation.refused, style="not bold red"))
+    for topic in explanation.topics:
         console.print(Text("command topic ", style="dim").append(topic), soft_wrap=True)
     console.print("nothing was sent", style="dim")
 
@@ -207,8 +215,11 @@ def _text(value: Shown) -> str:
     return str(value)
 
 
-def show_what_if(words: Sequence[str], *, config: Path | None, url: str) -> None:
-    """`words`: DEVICE/TAG=VALUE. Raises `GatewayError`."""
+def show_what_if(assignments: Sequence[str], *, config: Path | None, url: str) -> None:
+    """Print the what-if result for `assignments`, each of the form DEVICE/TAG=VALUE.
+
+    Raises `GatewayError`.
+    """
     from rich.table import Table
 
     from gateway.config.load import load
@@ -221,39 +232,39 @@ def show_what_if(words: Sequence[str], *, config: Path | None, url: str) -> None
 
     compiled = compile_site(load(configuration(config), kinds()))
     points = {point.name: point for layout in compiled.layouts for point in layout.points}
-    given = dict(_given(word, points) for word in words)
+    overrides = dict(_given(assignment, points) for assignment in assignments)
     client = GatewayClient(url)
     try:
-        now = {one.name: (one.value, parse(one.quality)) for one in client.points().points}
+        now = {point.name: (point.value, parse(point.quality)) for point in client.points().points}
     finally:
         client.close()
-    found = what_if(compiled.virtual, now, given, compiled.windows)
+    result = what_if(compiled.virtual, now, overrides, compiled.windows)
     console = Console(highlight=False)
-    if found.changes:
+    if result.changes:
         table = Table.grid(padding=(0, 2, 0, 0))
-        for one in found.changes:
-            unit = points[one.tag].unit
+        for change in result.changes:
+            unit = points[change.tag].unit
             table.add_row(
-                one.tag,
-                _outcome_text(one.before, unit),
+                change.tag,
+                _outcome_text(change.before, unit),
                 "\N{RIGHTWARDS ARROW}",
-                _outcome_text(one.after, unit),
+                _outcome_text(change.after, unit),
             )
         console.print(table)
     else:
         console.print("no calculated tag would change")
-    for tag in found.unknown:
+    for tag in result.unknown:
         console.print(f"{tag} would change too, but depends on earlier values", style="dim")
     console.print("nothing was written", style="dim")
 
 
-def _given(word: str, points: Mapping[str, Point]) -> tuple[str, Value]:
+def _given(assignment: str, points: Mapping[str, Point]) -> tuple[str, Value]:
     from gateway.config.scalars import choice
     from gateway.pipeline.translate.command_value import value_from_text
 
-    tag, equals, text = word.partition("=")
+    tag, equals, text = assignment.partition("=")
     if not equals:
-        raise GatewayError(f"found {word!r}, expected DEVICE/TAG=VALUE")
+        raise GatewayError(f"found {assignment!r}, expected DEVICE/TAG=VALUE")
     point = points.get(tag)
     if point is None:
         raise GatewayError(f"found no tag {tag!r}, expected {choice(tag, points)}")
@@ -263,16 +274,16 @@ def _given(word: str, points: Mapping[str, Point]) -> tuple[str, Value]:
         raise GatewayError(f"{tag}: {error}") from None
 
 
-def _outcome_text(shown: Outcome, unit: str) -> Text:
+def _outcome_text(outcome: Outcome, unit: str) -> Text:
     from rich.text import Text
 
     from gateway.core.quality import describe
 
-    value, quality = shown
-    said = "" if value is None else f"{value:.6g}" if isinstance(value, float) else str(value)
-    text = Text(f"{said} {unit}".strip() if said else "")
+    value, quality = outcome
+    formatted = "" if value is None else f"{value:.6g}" if isinstance(value, float) else str(value)
+    text = Text(f"{formatted} {unit}".strip() if formatted else "")
     if quality:
-        text.append("  " if said else "").append(describe(quality), style=_colour(quality))
+        text.append("  " if formatted else "").append(describe(quality), style=_colour(quality))
     return text
 
 

@@ -1,4 +1,4 @@
-"""The parts of the explain feature. See `gateway.core.feature`."""
+"""Declaration of the explain feature. See `gateway.core.feature`."""
 
 from __future__ import annotations
 

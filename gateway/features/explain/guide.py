@@ -1,6 +1,6 @@
-"""A value's whole way: what the driver tells of it, expressions, texts, quality, reports, topics, payloads.
+"""Traces a value through the driver, expressions, labels, quality, report rules, topics and payloads.
 
-Everything shown is made by what runs: the guide only takes down what comes out between the steps.
+Every result comes from the production code; this module only records the output of each step.
 """
 
 from __future__ import annotations
@@ -39,32 +39,32 @@ from gateway.pipeline.translate.payload import honest, label_of
 
 
 class LivePorts(Protocol):
-    """What only a running gateway has."""
+    """Access to the state that only a running gateway has."""
 
     def reading(self, device: str, tag: str) -> Reading | None:
-        """The value now."""
+        """Return a tag's current reading, or None."""
         ...
 
     def driver(self, device: str) -> LinkDriver | None:
-        """Of the device's link; None where it does not run."""
+        """Return the driver of the device's link, or None if it is not running."""
         ...
 
     def interventions(self, point: str) -> Sequence[Intervention]:
-        """What people did to it."""
+        """Return the manual interventions that apply to a point."""
         ...
 
     def standing(self, stream: str, layout: Layout, column: int) -> PointReportState | None:
-        """What was sent of it last."""
+        """Return the report state of a point in a stream: what was last sent."""
         ...
 
 
 class ConfiguredTag(msgspec.Struct, frozen=True):
-    """One tag in the configuration."""
+    """A tag's configuration and its position in a layout."""
 
     spec: TagSpec
     layout: Layout
     column: int
-    driver: str  # its kind; empty where no device has it
+    driver: str  # the driver's kind; empty for a virtual tag
 
     @property
     def device(self) -> str:
@@ -72,12 +72,15 @@ class ConfiguredTag(msgspec.Struct, frozen=True):
 
 
 def explainer_of(kind: str) -> Explainer | None:
-    """The module of a driver that tells of its part of the way, where it has one."""
+    """Return the driver's module that explains its read and write steps, or None if it has none."""
     return driver_plugin(kind).explain()
 
 
 class Guide:
-    """For the tags of one configuration; `live` where a gateway runs with it."""
+    """Builds explanations for the tags of one configuration.
+
+    `live` is set if a gateway is running with it.
+    """
 
     def __init__(
         self,
@@ -89,7 +92,10 @@ class Guide:
         command_topics: Callable[[str], Iterable[str]],
         live: LivePorts | None = None,
     ) -> None:
-        """`objection` judges a command, `command_topics(device/tag)` are where it can be asked for."""
+        """`objection` returns why a command would be rejected.
+
+        `command_topics` returns a tag's command topics.
+        """
         self._compiled: Final = compiled
         self._clock: Final = clock
         self._routes: Final = routes
@@ -97,14 +103,14 @@ class Guide:
         self._command_topics: Final = command_topics
         self._live: Final = live
 
-    def explain(self, question: Question) -> Explanation:
-        """Raises ValueError, for people."""
-        place = self._find(question.tag)
-        if question.write is not None:
-            return self._backward(place, question.write)
-        if question.raw is None and question.value is None:
-            return self._of_now(place)
-        return self._of_given(place, question)
+    def explain(self, request: Question) -> Explanation:
+        """Return the explanation for a request. Raises `ValueError` with a user-facing message."""
+        configured = self._find(request.tag)
+        if request.write is not None:
+            return self._backward(configured, request.write)
+        if request.raw is None and request.value is None:
+            return self._of_now(configured)
+        return self._of_given(configured, request)
 
     def _find(self, name: str) -> ConfiguredTag:
         device, _, tag = name.partition("/")
@@ -114,153 +120,172 @@ class Guide:
             raise ValueError(f"found no device {device!r}, expected {choice(device, site.devices)}")
         if tag not in spec.tags:
             raise ValueError(f"found no tag {name!r}, expected one of {device}: {choice(tag, spec.tags)}")
-        one = spec.tags[tag]
+        tag_spec = spec.tags[tag]
         layout = next(
             layout for layout in self._compiled.layouts if layout.device == device and tag in layout.index
         )
-        driver = "" if isinstance(one.model, VirtualTag) else spec.driver
-        return ConfiguredTag(one, layout, layout.index[tag], driver)
+        driver = "" if isinstance(tag_spec.model, VirtualTag) else spec.driver
+        return ConfiguredTag(tag_spec, layout, layout.index[tag], driver)
 
-    # Forward
+    # From the device to the messages
 
-    def _of_now(self, place: ConfiguredTag) -> Explanation:
+    def _of_now(self, configured: ConfiguredTag) -> Explanation:
         if self._live is None:
             raise ValueError(
-                "found no value to follow, expected --raw, --value or --write, or a running gateway"
+                "found no value to trace, expected --raw, --value or --write, or a running gateway"
             )
-        reading = self._live.reading(place.device, place.spec.name)
+        reading = self._live.reading(configured.device, configured.spec.name)
         if reading is None:
-            raise ValueError(f"found no value of {place.spec.point.name}, expected it in the running gateway")
-        by_people = [one for one in self._live.interventions(place.spec.point.name) if one.is_of_value]
-        made = None if by_people else reading.value  # what the device's value came to is not known then
-        if place.driver:
-            steps = [*self._read_now(place, reading), *self._expression(place, made)]
+            raise ValueError(
+                f"found no value of {configured.spec.point.name}, expected it in the running gateway"
+            )
+        overrides = [
+            intervention
+            for intervention in self._live.interventions(configured.spec.point.name)
+            if intervention.is_of_value
+        ]
+        result = None if overrides else reading.value  # an override hides the value derived from the device
+        if configured.driver:
+            steps = [*self._read_now(configured, reading), *self._expression(configured, result)]
         else:
-            steps = list(self._calculated(place, self._live, made))
-        steps += [Step(name=one.kind.value, how=one.said(), value=shown(one.value)) for one in by_people]
-        found = self._forward(place, steps, reading)
+            steps = list(self._calculated(configured, self._live, result))
+        steps += [
+            Step(name=intervention.kind.value, how=intervention.said(), value=shown(intervention.value))
+            for intervention in overrides
+        ]
+        explanation = self._forward(configured, steps, reading)
         if not reading.received_ns:
-            return found
+            return explanation
         age_s = (self._clock.monotonic_ns() - reading.monotonic_ns) / 1e9
-        return msgspec.structs.replace(found, age_s=round(age_s, 3))
+        return msgspec.structs.replace(explanation, age_s=round(age_s, 3))
 
-    def _read_now(self, place: ConfiguredTag, reading: Reading) -> list[Step]:
+    def _read_now(self, configured: ConfiguredTag, reading: Reading) -> list[Step]:
         assert self._live is not None
-        explainer, driver = explainer_of(place.driver), self._live.driver(place.device)
+        explainer, driver = explainer_of(configured.driver), self._live.driver(configured.device)
         if explainer is None:
-            return [Step(name="device", how=f"its driver, {place.driver}, tells no steps")]
-        parts = self._parts(place)
-        data = None if driver is None else explainer.held(parts, driver, place.device, place.spec.name)
+            return [Step(name="device", how=f"the {configured.driver} driver does not explain its steps")]
+        parts = self._parts(configured)
+        data = (
+            None if driver is None else explainer.held(parts, driver, configured.device, configured.spec.name)
+        )
         if data is None:
-            # Stations that report by themselves: nobody keeps their octets.
-            is_there = not is_bad(reading.quality)
-            words = "as it reported it" if is_there else "nothing could be read the last time"
-            return [Step(name="device", how=words)]
-        steps, value, _ = explainer.read_steps(parts, place.device, place.spec.name, data)
-        if getattr(explainer, "IS_SAMPLED", False) and self._is_later(place, value, reading):
-            how = "the message above came after it"
-            steps.append(Step(name="last scan", how=how, value=shown(reading.value)))
+            # The raw bytes of unsolicited reports are not kept.
+            has_value = not is_bad(reading.quality)
+            description = "as reported by the device" if has_value else "the last read failed"
+            return [Step(name="device", how=description)]
+        steps, value, _ = explainer.read_steps(parts, configured.device, configured.spec.name, data)
+        if getattr(explainer, "IS_SAMPLED", False) and self._is_later(configured, value, reading):
+            remark = "older than the message above"
+            steps.append(Step(name="last scan", how=remark, value=shown(reading.value)))
         return steps
 
-    def _is_later(self, place: ConfiguredTag, value: Value, reading: Reading) -> bool:
-        """Whether the device has said another value since the reading, as far as one can tell."""
+    def _is_later(self, configured: ConfiguredTag, value: Value, reading: Reading) -> bool:
+        """Return whether the device has sent a different value since the reading, as far as can be
+        determined.
+        """
         assert self._live is not None
-        name = place.spec.point.name
+        name = configured.spec.point.name
         is_as_read = name not in self._compiled.expressions.tags and not self._live.interventions(name)
         return is_as_read and not is_bad(reading.quality) and value != reading.value
 
-    def _calculated(self, place: ConfiguredTag, live: LivePorts, made: Value) -> Iterator[Step]:
-        for one in self._compiled.virtual.points:
-            if one.shown.point.name == place.spec.point.name:
-                for needed in one.inputs:
+    def _calculated(self, configured: ConfiguredTag, live: LivePorts, result: Value) -> Iterator[Step]:
+        for virtual in self._compiled.virtual.points:
+            if virtual.shown.point.name == configured.spec.point.name:
+                for needed in virtual.inputs:
                     device, _, tag = needed.tag.partition("/")
                     reading = live.reading(device, tag)
                     value = None if reading is None else shown(reading.value)
                     yield Step(name="tag", how=needed.tag, value=value)
-                if one.detector is not None:
-                    from gateway.pipeline.flow.detection import learning  # for sites that have them
+                if virtual.detector is not None:
+                    # imported only for sites with detectors
+                    from gateway.pipeline.flow.detection import learning
 
-                    if how := learning(one.detector):
-                        yield Step(name="learns", how=how)
-        yield from self._over_time(place, live)
-        yield Step(name="expression", how=str(place.spec.model.expr), value=shown(made))
+                    if description := learning(virtual.detector):
+                        yield Step(name="learns", how=description)
+        yield from self._over_time(configured, live)
+        yield Step(name="expression", how=str(configured.spec.model.expr), value=shown(result))
 
-    def _over_time(self, place: ConfiguredTag, live: LivePorts) -> Iterator[Step]:
+    def _over_time(self, configured: ConfiguredTag, live: LivePorts) -> Iterator[Step]:
         windows = self._compiled.windows
         for group in () if windows is None else windows.groups:
-            if group.layout.device == place.spec.point.device:
-                column = group.layout.index.get(place.spec.name)
+            if group.layout.device == configured.spec.point.device:
+                column = group.layout.index.get(configured.spec.name)
                 if column is not None:
-                    one = group.tags[column]
-                    source = group.sources[one.source].points[one.column]
+                    window_tag = group.tags[column]
+                    source = group.sources[window_tag.source].points[window_tag.column]
                     reading = live.reading(source.device, source.tag)
                     now = None if reading is None else shown(reading.value)
-                    yield Step(name="now", how=one.inside, value=now)
+                    yield Step(name="now", how=window_tag.inside, value=now)
                     yield Step(name="time", how=group.said)
 
-    def _expression(self, place: ConfiguredTag, value: Value) -> list[Step]:
-        expression = self._compiled.expressions.tags.get(place.spec.point.name)
+    def _expression(self, configured: ConfiguredTag, value: Value) -> list[Step]:
+        expression = self._compiled.expressions.tags.get(configured.spec.point.name)
         if expression is None:
             return []
         return [Step(name="expression", how=expression.expression.source, value=shown(value))]
 
-    def _of_given(self, place: ConfiguredTag, question: Question) -> Explanation:
-        name = place.spec.point.name
-        if not place.driver:
-            raise ValueError(f"found a value for {name}, which is calculated: expected none, to see it live")
+    def _of_given(self, configured: ConfiguredTag, request: Question) -> Explanation:
+        name = configured.spec.point.name
+        if not configured.driver:
+            raise ValueError(
+                f"found a value for {name}, which is calculated: expected no value, to see it live"
+            )
         steps: list[Step] = []
         value, quality = None, GOOD
         expression = self._compiled.expressions.tags.get(name)
-        if question.raw is not None:
-            explainer = explainer_of(place.driver)
+        if request.raw is not None:
+            explainer = explainer_of(configured.driver)
             if explainer is None:
                 raise ValueError(
-                    f"found raw bytes for {place.driver}, which tells no steps: expected a value"
+                    f"found raw bytes for {configured.driver}, which does not explain its steps: "
+                    "expected a value"
                 )
-            data = bytes_of(question.raw)
+            data = bytes_of(request.raw)
             steps, value, quality = explainer.read_steps(
-                self._parts(place), place.device, place.spec.name, data
+                self._parts(configured), configured.device, configured.spec.name, data
             )
-        elif question.value is not None:
-            point = place.spec.point
+        elif request.value is not None:
+            point = configured.spec.point
             if expression is not None:
                 point = msgspec.structs.replace(point, type=expression.given, labels=())
-            value = value_from_text(point, question.value.encode())
+            value = value_from_text(point, request.value.encode())
             steps = [Step(name="driver", how="given", value=shown(value))]
         if expression is not None:
             if expression.has_memory:
-                found = f"found {expression.expression.source!r}, which looks back at earlier values"
-                raise ValueError(f"{found}, expected none, to see it live; or a case with several readings")
+                problem = f"found {expression.expression.source!r}, which depends on earlier values"
+                raise ValueError(
+                    f"{problem}, expected no value, to see it live; or a test case with several readings"
+                )
             if value is not None:
                 value, quality = expression.result(value, quality)
-            steps += self._expression(place, value)
+            steps += self._expression(configured, value)
         now_ns = self._clock.wall_ns()
         reading = Reading(
-            point=place.spec.point,
+            point=configured.spec.point,
             value=value,
             quality=quality,
             received_ns=now_ns,
             monotonic_ns=self._clock.monotonic_ns(),
             source_time_ns=None,
-            scan=place.layout.scan,
+            scan=configured.layout.scan,
             change=0,
         )
-        return self._forward(place, steps, reading, is_given=True)
+        return self._forward(configured, steps, reading, is_given=True)
 
     def _forward(
-        self, place: ConfiguredTag, steps: list[Step], reading: Reading, *, is_given: bool = False
+        self, configured: ConfiguredTag, steps: list[Step], reading: Reading, *, is_given: bool = False
     ) -> Explanation:
-        point = place.spec.point
-        device = self._compiled.site.devices[place.device]
+        point = configured.spec.point
+        device = self._compiled.site.devices[configured.device]
         if point.tag in device.found:
             steps.insert(
-                0, Step(name="tag", how=f"found at the device, as written down in {device.found_in}")
+                0, Step(name="tag", how=f"discovered on the device, as recorded in {device.found_in}")
             )
         value, quality = honest(reading.value, reading.quality)
         text = label_of(point, value)
         if point.labels or point.flags:
             steps.append(Step(name="text", how="enum" if point.labels else "flags", value=text))
-        steps.append(Step(name="quality", how=_judged_by(place, quality), value=describe(quality)))
+        steps.append(Step(name="quality", how=_judged_by(configured, quality), value=describe(quality)))
         steps.extend(onward(self._compiled, point, reading.value, quality))
         return Explanation(
             tag=point.name,
@@ -272,13 +297,13 @@ class Guide:
             description=point.description,
             quality=describe(quality),
             steps=tuple(steps),
-            messages=tuple(self._messages(place, reading, is_given=is_given)),
+            messages=tuple(self._messages(configured, reading, is_given=is_given)),
         )
 
-    def _messages(self, place: ConfiguredTag, reading: Reading, *, is_given: bool) -> Iterator[Message]:
+    def _messages(self, configured: ConfiguredTag, reading: Reading, *, is_given: bool) -> Iterator[Message]:
         batch = Batch(
-            layout=place.layout,
-            columns=(place.column,),
+            layout=configured.layout,
+            columns=(configured.column,),
             values=(reading.value,),
             quality=reading.quality,
             received_ns=reading.received_ns or self._clock.wall_ns(),
@@ -288,16 +313,16 @@ class Guide:
         if marks_time and not is_given and not self._clock.is_synchronised():
             unsynchronised.mark(batch)
         for rule in self._compiled.site.publish:
-            report = self._report(place, rule, reading, is_given=is_given)
+            report = self._report(configured, rule, reading, is_given=is_given)
             uplink = self._compiled.uplinks[rule.uplink]
-            if isinstance(uplink, OwnMessages) and _is_about(rule, place):
+            if isinstance(uplink, OwnMessages) and _is_about(rule, configured):
                 value, quality = honest(reading.value, reading.quality)
-                said = "null" if value is None else str(shown(value))
-                name = rule.model.metric_name(place.spec.name)
-                where, text = uplink.said_of(place.device, name, said, quality)
+                value_text = "null" if value is None else str(shown(value))
+                name = rule.model.metric_name(configured.spec.name)
+                address, text = uplink.said_of(configured.device, name, value_text, quality)
                 kind = self._compiled.site.uplinks[rule.uplink].kind
-                yield Message(uplink=rule.uplink, topic=where, payload=text, format=kind, report=report)
-            for route in self._routes(stream_name(rule), place.layout):
+                yield Message(uplink=rule.uplink, topic=address, payload=text, format=kind, report=report)
+            for route in self._routes(stream_name(rule), configured.layout):
                 for topic, payload in route.messages(batch):
                     yield Message(
                         uplink=rule.uplink,
@@ -309,28 +334,30 @@ class Guide:
                         report=report,
                     )
 
-    def _report(self, place: ConfiguredTag, rule: PublishRule, reading: Reading, *, is_given: bool) -> str:
-        standing = None
+    def _report(
+        self, configured: ConfiguredTag, rule: PublishRule, reading: Reading, *, is_given: bool
+    ) -> str:
+        report_state = None
         if self._live is not None and not is_given:
-            standing = self._live.standing(stream_name(rule), place.layout, place.column)
+            report_state = self._live.standing(stream_name(rule), configured.layout, configured.column)
         return report_words(
             policy_of(rule.model.report),
-            deadband_of(place.layout, place.column),
-            place.spec.point.unit,
-            standing=standing,
+            deadband_of(configured.layout, configured.column),
+            configured.spec.point.unit,
+            standing=report_state,
             value=reading.value,
             quality=reading.quality,
             now_ns=self._clock.monotonic_ns(),
         )
 
-    # Backward
+    # From a command to the device
 
-    def _backward(self, place: ConfiguredTag, asked: str) -> Explanation:
-        point = place.spec.point
-        value = value_from_text(point, asked.encode())
-        said = ParsedCommand(
-            device=place.device,
-            tag=place.spec.name,
+    def _backward(self, configured: ConfiguredTag, requested: str) -> Explanation:
+        point = configured.spec.point
+        value = value_from_text(point, requested.encode())
+        command = ParsedCommand(
+            device=configured.device,
+            tag=configured.spec.name,
             value=value,
             id=None,
             issued_ns=None,
@@ -339,13 +366,13 @@ class Guide:
         )
         text = label_of(point, value)
         steps = [Step(name="text", how=f"enum: {text}", value=shown(value))] if text is not None else []
-        refused = self._objection(said)
-        if not refused:
-            steps.append(Step(name="checks", how=what_may_be_written(place.spec), value="passed"))
+        rejection = self._objection(command)
+        if not rejection:
+            steps.append(Step(name="checks", how=what_may_be_written(configured.spec), value="passed"))
             try:
-                steps += self._write_steps(place, value)
+                steps += self._write_steps(configured, value)
             except (ArithmeticError, ValueError) as error:
-                refused = str(error)
+                rejection = str(error)
         return Explanation(
             tag=point.name,
             way="write",
@@ -355,62 +382,70 @@ class Guide:
             unit=point.unit,
             description=point.description,
             steps=tuple(steps),
-            topics=(*self._command_topics(point.name), *self._own_topics(place)),
-            refused=refused,
+            topics=(*self._command_topics(point.name), *self._own_topics(configured)),
+            refused=rejection,
         )
 
-    def _own_topics(self, place: ConfiguredTag) -> Iterator[str]:
-        """Where it can be set at uplinks that have their own topics."""
+    def _own_topics(self, configured: ConfiguredTag) -> Iterator[str]:
+        """Yield a tag's command topics on uplinks that define their own topics."""
         for rule in self._compiled.site.commands:
             uplink = self._compiled.uplinks[rule.uplink]
             spec = command_spec(rule)
-            columns = select(place.layout, Match(spec.match, spec.where))
-            if isinstance(uplink, OwnMessages) and (columns is None or place.column in columns):
-                yield uplink.command_topic(place.device)
+            columns = select(configured.layout, Match(spec.match, spec.where))
+            if isinstance(uplink, OwnMessages) and (columns is None or configured.column in columns):
+                yield uplink.command_topic(configured.device)
 
-    def _write_steps(self, place: ConfiguredTag, value: Value) -> Sequence[Step]:
-        name, steps = place.spec.point.name, list[Step]()
-        write, expression = self._compiled.expressions.writes.get(name), place.spec.model.write
+    def _write_steps(self, configured: ConfiguredTag, value: Value) -> Sequence[Step]:
+        name, steps = configured.spec.point.name, list[Step]()
+        write, expression = self._compiled.expressions.writes.get(name), configured.spec.model.write
         if write is not None:
             value = write(value)
-            own = None if expression is None else expression.expr
+            write_expression = None if expression is None else expression.expr
             forward = self._compiled.expressions.tags[name].expression.source
-            steps.append(Step(name="expression", how=own or f"{forward}, reversed", value=shown(value)))
-        explainer = explainer_of(place.driver)
+            steps.append(
+                Step(name="expression", how=write_expression or f"{forward}, inverted", value=shown(value))
+            )
+        explainer = explainer_of(configured.driver)
         if explainer is None:
-            return [*steps, Step(name="device", how=f"its driver, {place.driver}, tells no steps")]
-        parts, data = self._parts(place), None
-        driver = None if self._live is None else self._live.driver(place.device)
+            return [
+                *steps,
+                Step(name="device", how=f"the {configured.driver} driver does not explain its steps"),
+            ]
+        parts, data = self._parts(configured), None
+        driver = None if self._live is None else self._live.driver(configured.device)
         if driver is not None:
-            data = explainer.held(parts, driver, place.device, place.spec.name)
-        return [*steps, *explainer.write_steps(parts, place.device, place.spec.name, value, data)]
+            data = explainer.held(parts, driver, configured.device, configured.spec.name)
+        return [*steps, *explainer.write_steps(parts, configured.device, configured.spec.name, value, data)]
 
-    def _parts(self, place: ConfiguredTag) -> Any:
-        return self._compiled.links[self._compiled.site.devices[place.device].link]
+    def _parts(self, configured: ConfiguredTag) -> Any:
+        return self._compiled.links[self._compiled.site.devices[configured.device].link]
 
 
 def bytes_of(text: str) -> bytes:
-    """`0x42 0x94 …`, `42 94`, `4294`: bytes in hexadecimal. Raises ValueError, for people."""
-    digits = "".join(word.removeprefix("0x") for word in text.lower().replace(",", " ").split())
+    """Parse hexadecimal bytes such as `0x42 0x94`, `42 94` or `4294`.
+
+    Raises `ValueError` with a user-facing message.
+    """
+    digits = "".join(token.removeprefix("0x") for token in text.lower().replace(",", " ").split())
     try:
         return bytes.fromhex(digits)
     except ValueError:
         raise ValueError(f"found {text!r}, expected bytes in hexadecimal, such as '0x42 0x94'") from None
 
 
-def _judged_by(place: ConfiguredTag, quality: Quality) -> str:
-    low, high = place.spec.point.low, place.spec.point.high
+def _judged_by(configured: ConfiguredTag, quality: Quality) -> str:
+    low, high = configured.spec.point.low, configured.spec.point.high
     if low is not None and high is not None:
         return f"range {exact(low)} to {exact(high)}"
-    return "" if quality == GOOD else "as it was read"
+    return "" if quality == GOOD else "as read from the device"
 
 
-def _is_about(rule: PublishRule, place: ConfiguredTag) -> bool:
-    return place.column in kept_rule(rule).columns(place.layout)
+def _is_about(rule: PublishRule, configured: ConfiguredTag) -> bool:
+    return configured.column in kept_rule(rule).columns(configured.layout)
 
 
 def _text(payload: bytes) -> str:
-    """As text where it is one, else as hexadecimal digits."""
+    """Return a payload as text if it is printable, otherwise in hexadecimal."""
     try:
         text = payload.decode()
     except UnicodeDecodeError:

@@ -1,4 +1,4 @@
-"""Where a value goes besides messages: over bridges to other devices, to shadows, and to servers."""
+"""Traces where a value goes besides messages: over bridges to other devices, to shadows, and to servers."""
 
 from __future__ import annotations
 
@@ -15,35 +15,38 @@ from gateway.pipeline.plan.words import shown
 
 
 def onward(compiled: Compiled, point: Point, value: Value, quality: Quality) -> Iterator[Step]:
-    """A step for each tag that is written, and for each place on a server."""
+    """Yield a step for each tag that the value is written to, and for each server address that exposes it."""
     site = compiled.site
     for rule in site.bridge:
-        for one in rule.points:
-            if _origin(compiled, one.source) != point.name:
+        for bridged in rule.points:
+            if _origin(compiled, bridged.source) != point.name:
                 continue
-            how, made, judged = _made(compiled, one.source, value, quality)
-            for route in routes_of(rule, one):
-                wanted = route.wanted(made, judged)
-                is_held = wanted is None and not route.shows_quality
-                name = f"→ {route.target.name}{how if not route.shows_quality else ': the quality'}"
-                yield Step(name="bridge", how=f"{name}: held back" if is_held else name, value=shown(wanted))
+            description, derived, derived_quality = _made(compiled, bridged.source, value, quality)
+            for route in routes_of(rule, bridged):
+                target_value = route.wanted(derived, derived_quality)
+                is_held = target_value is None and not route.shows_quality
+                name = f"→ {route.target.name}{description if not route.shows_quality else ': the quality'}"
+                yield Step(
+                    name="bridge", how=f"{name}: not written" if is_held else name, value=shown(target_value)
+                )
     for name, texts in Planners(site).columns().items():
         if point.name in texts:
             yield Step(name=name, how=texts[point.name], value=shown(value))
-    places: dict[str, tuple[str, Value]] = {}  # where entries name one place, that with an `expr` holds
+    # if several entries share an address, the one with an `expr` wins
+    addresses: dict[str, tuple[str, Value]] = {}
     for exposure in site.expose:
         for exposed in exposure.points:
             if _origin(compiled, exposed.point) == point.name:
-                how, made, _judged = _made(compiled, exposed.point, value, quality)
-                place = f"{exposure.link}/{exposed.model.place(point.name)}"
-                if how or place not in places:
-                    places[place] = (how, made)
-    for place, (how, made) in places.items():
-        yield Step(name="server", how=f"{place}{how}", value=shown(made))
+                description, derived, _quality = _made(compiled, exposed.point, value, quality)
+                address = f"{exposure.link}/{exposed.model.place(point.name)}"
+                if description or address not in addresses:
+                    addresses[address] = (description, derived)
+    for address, (description, derived) in addresses.items():
+        yield Step(name="server", how=f"{address}{description}", value=shown(derived))
 
 
 def _origin(compiled: Compiled, point: Point) -> str:
-    """The tag that a point shows, or is made from."""
+    """Return the name of the source tag that a point is derived from, or its own name."""
     name = point.name
     while True:
         device, _, tag = name.partition("/")
@@ -54,16 +57,21 @@ def _origin(compiled: Compiled, point: Point) -> str:
 
 
 def _made(compiled: Compiled, point: Point, value: Value, quality: Quality) -> tuple[str, Value, Quality]:
-    """By which expression, and what comes out; no value where it needs more than this one."""
+    """Return (description of the expression, value, quality) for a derived point.
+
+    The value is None if it depends on more than this one input.
+    """
     model = compiled.site.devices[point.device].tags[point.tag].model
     if isinstance(model, TallyTag):
-        return ", since it was cleared (needs more than this value)", None, quality
+        return ", since the last reset (needs more than this value)", None, quality
     if not isinstance(model, CalculatedTag):
         return "", value, quality
-    how = f", {model.expr}"
-    made = next(one for one in compiled.virtual.points if one.shown.point.name == point.name)
+    description = f", {model.expr}"
+    virtual = next(
+        candidate for candidate in compiled.virtual.points if candidate.shown.point.name == point.name
+    )
     if value is None:
-        return how, None, quality
-    if made.remembers or len(made.inputs) > 1:
-        return f"{how} (needs more than this value)", None, quality
-    return how, *made.shown.judged((value,), quality)
+        return description, None, quality
+    if virtual.remembers or len(virtual.inputs) > 1:
+        return f"{description} (needs more than this value)", None, quality
+    return description, *virtual.shown.judged((value,), quality)

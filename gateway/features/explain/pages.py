@@ -1,4 +1,4 @@
-"""The steps from the device to the messages, on the page of a tag."""
+"""The panel on a tag's console page that shows the steps from the device to the messages."""
 
 from __future__ import annotations
 

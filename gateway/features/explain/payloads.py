@@ -1,4 +1,4 @@
-"""The question for `/v1/explain`, and its response."""
+"""The request and response types of `/v1/explain`."""
 
 from __future__ import annotations
 
@@ -13,37 +13,37 @@ KEYS: Final = ("tag", "raw", "value", "write")
 
 
 class Message(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a publish rule makes of the value."""
+    """The message that a publish rule produces for the value."""
 
     uplink: str
     topic: str
-    payload: str  # as it is; bytes that are no text as hexadecimal digits
+    payload: str  # as text, or in hexadecimal if it is binary
     format: str
     qos: int = 0
     retain: bool = False
-    report: str = ""  # whether it is sent, and when again
+    report: str = ""  # whether it is sent now, and when it is sent again
 
 
 class Explanation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One value and its way, forward or backward."""
+    """The trace of one value, from the device to the messages or from a command to the device."""
 
     tag: str  # device/tag
     way: Literal["read", "write"]
-    source: Literal["live", "given"]  # as the gateway has it now, or as it was given
-    value: Shown = None  # engineering units; of a command: what is asked for
+    source: Literal["live", "given"]  # the gateway's current value, or one given in the request
+    value: Shown = None  # in engineering units; for a command, the requested value
     text: str | None = None  # the label of an enumerated value
     unit: str = ""
     description: str = ""
     quality: str = ""
-    age_s: float | None = None  # since it was read
+    age_s: float | None = None  # time since it was read
     steps: tuple[Step, ...] = ()
     messages: tuple[Message, ...] = ()
-    topics: tuple[str, ...] = ()  # of a command: where it can be asked for
-    refused: str = ""  # of a command: why it would not be carried out
+    topics: tuple[str, ...] = ()  # for a command: the topics that accept it
+    refused: str = ""  # for a command: why it would be rejected
 
 
 class Question(msgspec.Struct, frozen=True, kw_only=True):
-    """What is to be explained; at most one of the last three."""
+    """A request to explain a tag, with at most one of `raw`, `value` and `write`."""
 
     tag: str
     raw: str | None = None
@@ -51,9 +51,12 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
     write: str | None = None
 
 
-def checked(question: Question) -> Question:
-    """The same. Raises ValueError where it asks for several things at once."""
-    asked = [name for name in KEYS[1:] if getattr(question, name) is not None]
-    if len(asked) > 1:
-        raise ValueError(f"found {' and '.join(asked)}, expected one of them")
-    return question
+def checked(request: Question) -> Question:
+    """Return the request unchanged.
+
+    Raises `ValueError` if it sets more than one of `raw`, `value` and `write`.
+    """
+    options = [name for name in KEYS[1:] if getattr(request, name) is not None]
+    if len(options) > 1:
+        raise ValueError(f"found {' and '.join(options)}, expected one of them")
+    return request

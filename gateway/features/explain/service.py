@@ -1,4 +1,4 @@
-"""What the running gateway knows of a value's way."""
+"""Explains values using the state of the running gateway."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ISSUER: Final = "explain"
 
 
 class ExplainService:
-    """Implements `LivePorts`. Reads memory, asks no device and writes nothing."""
+    """Implements `LivePorts`. It only reads memory: it sends no request to a device and writes nothing."""
 
     def __init__(self, ports: Ports) -> None:
         self._ports: Final = ports
@@ -34,8 +34,8 @@ class ExplainService:
         self._driver_of: Final = ports.host(Devices).driver_of
         self._clock: Final = ports.clock
 
-    def explain(self, question: Question) -> Explanation:
-        """As `Guide.explain`, with the configuration that runs now."""
+    def explain(self, request: Question) -> Explanation:
+        """Return an explanation like `Guide.explain`, using the running configuration."""
         from gateway.features.explain.guide import Guide
 
         guide = Guide(
@@ -46,29 +46,29 @@ class ExplainService:
             command_topics=self._commands.topics_of,
             live=self,
         )
-        found = guide.explain(question)
-        if found.way == "write" or found.source == "given":
-            return found
-        steps = found.steps
+        explanation = guide.explain(request)
+        if explanation.way == "write" or explanation.source == "given":
+            return explanation
+        steps = explanation.steps
         for service in self._ports.services(StepDetails):
-            steps = tuple([service.detailed(found.tag, step) for step in steps])
-        return msgspec.structs.replace(found, steps=steps)
+            steps = tuple([service.detailed(explanation.tag, step) for step in steps])
+        return msgspec.structs.replace(explanation, steps=steps)
 
-    def _objection(self, said: ParsedCommand) -> str:
-        return self._commands.objection(said, issuer=ISSUER)
+    def _objection(self, command: ParsedCommand) -> str:
+        return self._commands.objection(command, issuer=ISSUER)
 
     def reading(self, device: str, tag: str) -> Reading | None:
-        """As `LivePorts.reading`."""
+        """Return a tag's current reading. See `LivePorts.reading`."""
         return self._hub.image.find(device, tag)
 
     def driver(self, device: str) -> LinkDriver | None:
-        """As `LivePorts.driver`."""
+        """Return the driver of the device's link. See `LivePorts.driver`."""
         return self._driver_of(device)
 
     def interventions(self, point: str) -> tuple[Intervention, ...]:
-        """As `LivePorts.interventions`."""
+        """Return a point's manual interventions. See `LivePorts.interventions`."""
         return self._overrides.of(point)
 
     def standing(self, stream: str, layout: Layout, column: int) -> PointReportState | None:
-        """As `LivePorts.standing`."""
+        """Return a point's report state. See `LivePorts.standing`."""
         return self._hub.standing(stream, layout, column)

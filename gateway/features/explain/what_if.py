@@ -1,4 +1,4 @@
-"""What calculated tags would be if others had other values. Nothing is written, and no gateway is changed."""
+"""Computes what calculated tags would be if other tags had different values, without changing the gateway."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from gateway.pipeline.windows.plan import WindowPlan
 
 Shown: TypeAlias = tuple[Value, Quality]
 _NEVER_READ: Final[Shown] = (None, BAD | NOT_YET_READ)
-_AT_LAST_NS: Final = 1 << 62  # then every scan class has been due
+_AT_LAST_NS: Final = 1 << 62  # late enough for every scan class to be due
 
 
 class Change(msgspec.Struct, frozen=True):
-    """One calculated tag."""
+    """The change of one calculated tag."""
 
     tag: str  # device/tag
     before: Shown
@@ -28,29 +28,34 @@ class Change(msgspec.Struct, frozen=True):
 
 
 class WhatIf(msgspec.Struct, frozen=True):
-    """What would change."""
+    """The result of a what-if calculation."""
 
     changes: tuple[Change, ...]
-    unknown: tuple[str, ...]  # tags that would change, but depend on earlier values: nobody can say how
+    unknown: tuple[str, ...]  # tags that would change unpredictably, since they depend on earlier values
 
 
 def what_if(
     plan: VirtualPlan,
     now: Mapping[str, Shown],
-    given: Mapping[str, Value],
+    overrides: Mapping[str, Value],
     windows: WindowPlan | None = None,
 ) -> WhatIf:
-    """`now` and `given` by device/tag; `given` takes the place of what is now. `windows`: tags over time."""
-    known = dict(now) | {tag: (value, 0) for tag, value in given.items()}
-    lasting = {one.shown.point.name for one in plan.points if one.remembers}
-    before = _calculated(plan, now, {tag: now.get(tag, _NEVER_READ) for tag in lasting})
-    held = {one.shown.point.name for one in plan.points if one.shown.point.name in given}
-    after = _calculated(plan, known, {tag: known.get(tag, _NEVER_READ) for tag in lasting | held})
-    changed = {tag for tag in after if before[tag] != after[tag]} - lasting - held
-    needs = {one.shown.point.name: {made_of.tag for made_of in one.inputs} for one in plan.points}
+    """Return how the calculated tags would change if `overrides` replaced the current values in `now`.
+
+    Both are keyed by device/tag. `windows` is the plan of the time-window tags.
+    """
+    inputs_after = dict(now) | {tag: (value, 0) for tag, value in overrides.items()}
+    stateful = {point.shown.point.name for point in plan.points if point.remembers}
+    before = _calculated(plan, now, {tag: now.get(tag, _NEVER_READ) for tag in stateful})
+    forced = {point.shown.point.name for point in plan.points if point.shown.point.name in overrides}
+    after = _calculated(
+        plan, inputs_after, {tag: inputs_after.get(tag, _NEVER_READ) for tag in stateful | forced}
+    )
+    changed = {tag for tag in after if before[tag] != after[tag]} - stateful - forced
+    needs = {point.shown.point.name: {source.tag for source in point.inputs} for point in plan.points}
     over_time = {} if windows is None else dict(_made_of(windows))
     needs |= over_time
-    unknown = _unknown(needs, lasting | over_time.keys(), changed | given.keys(), set(given))
+    unknown = _unknown(needs, stateful | over_time.keys(), changed | overrides.keys(), set(overrides))
     within = {tag for inputs in over_time.values() for tag in inputs if tag.startswith(INNER)}
     return WhatIf(
         tuple([Change(tag, before[tag], after[tag]) for tag in after if tag in changed - unknown - within]),
@@ -59,43 +64,45 @@ def what_if(
 
 
 def _made_of(windows: WindowPlan) -> Iterator[tuple[str, set[str]]]:
-    """Each tag over time, and what it is made of."""
+    """Yield the name of each time-window tag with the names of its inputs."""
     for group in windows.groups:
-        places = [] if group.condition is None else [group.condition]
-        condition = {place.layout.points[place.column].name for place in places}
+        conditions = [] if group.condition is None else [group.condition]
+        condition = {ref.layout.points[ref.column].name for ref in conditions}
         for point, tag in group.named_tags():
             yield point.name, {group.sources[tag.source].points[tag.column].name} | condition
 
 
 def _unknown(
-    needs: Mapping[str, set[str]], lasting: set[str], touched: set[str], given: set[str]
+    needs: Mapping[str, set[str]], stateful: set[str], touched: set[str], overrides: set[str]
 ) -> set[str]:
-    """Tags that depend on earlier values, if what they need is touched, and all that is made of them."""
+    """Return the stateful tags that have a changed input, and all tags derived from them."""
     unknown = set[str]()
-    fresh = {name for name in lasting - given if needs[name] & touched}
+    fresh = {name for name in stateful - overrides if needs[name] & touched}
     while fresh:
         unknown |= fresh
-        fresh = {name for name in needs.keys() - unknown - given if needs[name] & unknown}
+        fresh = {name for name in needs.keys() - unknown - overrides if needs[name] & unknown}
     return unknown
 
 
-def _calculated(plan: VirtualPlan, shown: Mapping[str, Shown], held: Mapping[str, Shown]) -> dict[str, Shown]:
-    """All calculated tags, made of these values; `held` stay as they are."""
+def _calculated(
+    plan: VirtualPlan, inputs: Mapping[str, Shown], forced: Mapping[str, Shown]
+) -> dict[str, Shown]:
+    """Evaluate all calculated tags from `inputs`. The tags in `forced` keep their given values."""
     virtual = VirtualTags(plan, now_ns=0)
-    virtual.force(held)
-    found = {one.shown.point.name: _NEVER_READ for one in plan.points}
-    _note(found, virtual.begin(0, 0))
+    virtual.force(forced)
+    results = {point.shown.point.name: _NEVER_READ for point in plan.points}
+    _note(results, virtual.begin(0, 0))
     for layout in plan.read:
-        _note(found, virtual.after(_batch(layout, shown)))
-    _note(found, virtual.due(0, _AT_LAST_NS))
-    return found
+        _note(results, virtual.after(_batch(layout, inputs)))
+    _note(results, virtual.due(0, _AT_LAST_NS))
+    return results
 
 
-def _note(found: dict[str, Shown], batches: Iterable[Batch]) -> None:
+def _note(results: dict[str, Shown], batches: Iterable[Batch]) -> None:
     for batch in batches:
-        found.update({point.name: (value, quality) for point, value, quality, _ in batch.rows()})
+        results.update({point.name: (value, quality) for point, value, quality, _ in batch.rows()})
 
 
-def _batch(layout: Layout, shown: Mapping[str, Shown]) -> Batch:
-    values, qualities = zip(*[shown.get(point.name, _NEVER_READ) for point in layout.points], strict=True)
+def _batch(layout: Layout, inputs: Mapping[str, Shown]) -> Batch:
+    values, qualities = zip(*[inputs.get(point.name, _NEVER_READ) for point in layout.points], strict=True)
     return Batch(layout=layout, values=values, quality=qualities, received_ns=0, monotonic_ns=0)

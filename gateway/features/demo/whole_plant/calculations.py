@@ -1,4 +1,4 @@
-"""Calculated tags, worked out once more from the values that arrived, without the gateway's code."""
+"""Recomputes calculated tags from the received values, independently of the gateway's code."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from gateway.config.virtual import VirtualTag
 _NAME: Final = r"[\w-]+(?:/[\w-]+)?"
 _SUM: Final = re.compile(rf"{_NAME}( \+ {_NAME})+")
 _WINDOW: Final = re.compile(rf"(mean|max)\(({_NAME})\)")
-_VALUES_MAX: Final = 10_000  # of an input: far more than a window has
-_SLACK_MS: Final = 2  # times in messages are rounded
+_VALUES_MAX: Final = 10_000  # per input; far more than one window holds
+_SLACK_MS: Final = 2  # timestamps in messages are rounded
 
 
 class _Window(NamedTuple):
@@ -26,7 +26,7 @@ class _Window(NamedTuple):
 
 
 class _Step(NamedTuple):
-    """A value begins to count between the device's time of it and its arrival at the gateway."""
+    """An input value, which takes effect between its device timestamp and its arrival at the gateway."""
 
     earliest_ms: int
     latest_ms: int
@@ -34,7 +34,10 @@ class _Step(NamedTuple):
 
 
 class Calculations:
-    """Knows `mean` and `max` with `every`. `sums`: tag → its parts. `unknown`: other calculated tags."""
+    """Expected results of calculated tags. Supports sums, and `mean` and `max` with `every`.
+
+    `sums` maps each sum tag to its operands. `unknown` lists the calculated tags that are not supported.
+    """
 
     def __init__(self, site: Site) -> None:
         self.unknown: Final[list[str]] = []
@@ -49,18 +52,18 @@ class Calculations:
         }
 
     def _add(self, name: str, tag: VirtualTag) -> None:
-        def whole(other: str) -> str:
+        def qualified(other: str) -> str:
             return other if "/" in other else f"{name.partition('/')[0]}/{other}"
 
         if _SUM.fullmatch(tag.expr):
-            self.sums[name] = [whole(part) for part in tag.expr.split(" + ")]
-        elif (found := _WINDOW.fullmatch(tag.expr)) and tag.every and tag.every[0].isdigit():
-            self._windows[name] = _Window(found[1], whole(found[2]), duration_ns(tag.every) // 10**6)
+            self.sums[name] = [qualified(part) for part in tag.expr.split(" + ")]
+        elif (match := _WINDOW.fullmatch(tag.expr)) and tag.every and tag.every[0].isdigit():
+            self._windows[name] = _Window(match[1], qualified(match[2]), duration_ns(tag.every) // 10**6)
         else:
             self.unknown.append(name)
 
     def take(self, name: str, value: object, *, at_ms: int, received_ms: int) -> None:
-        """A value of any tag has arrived, in the gateway's order."""
+        """Record a received value of any tag. Values must be passed in the gateway's order."""
         if name in self._values:
             number = value if isinstance(value, int | float) else math.nan
             self._values[name].append(
@@ -68,7 +71,10 @@ class Calculations:
             )
 
     def window(self, name: str, from_ms: int) -> tuple[float, float]:
-        """The lowest and the highest result that is right. Raises KeyError for other tags."""
+        """Return the lowest and highest correct result for a window.
+
+        Raises `KeyError` if the tag has no window.
+        """
         function, source, span_ms = self._windows[name]
         steps, to_ms = self._values[source], from_ms + span_ms
         while len(steps) > 1 and steps[1].latest_ms < from_ms - span_ms:

@@ -1,4 +1,4 @@
-"""The subscriber that checks every value and document of the plant against what its simulators did.
+"""The subscriber that checks every value and document of the plant against what the simulators produced.
 
 Topics and payloads are those of `configs/plant`.
 """
@@ -22,16 +22,20 @@ from gateway.features.demo.whole_plant.calculations import Calculations
 from gateway.features.demo.whole_plant.readings import Readings
 
 TOPICS: Final = ("plant/#", "alarms/#")
-WAY_MS: Final = 5000  # between a value and the time of its message, besides one step: the links' time-outs
-FAULTS_MAX: Final = 10  # that are kept in words
-_ARRIVED_MAX: Final = 1000  # items of documents that are remembered, as they may come again
-_ITEMS_MISSING: Final = "items of documents did not arrive"
+# allowed gap between a value and its message's timestamp, plus one step; covers link timeouts
+WAY_MS: Final = 5000
+FAULTS_MAX: Final = 10  # error messages kept for the report
+_ARRIVED_MAX: Final = 1000  # delivered document items remembered to detect duplicates
+_ITEMS_MISSING: Final = "document items did not arrive"
 _ROUNDING: Final = 1e-9
-_SUM_ROUNDING: Final = 2e-7  # its parts may have come as float32
+_SUM_ROUNDING: Final = 2e-7  # the operands may have been transmitted as float32
 
 
 class Counts(msgspec.Struct):
-    """Each message is counted once. `unchecked`: bad, stale and partial values, and those of detectors."""
+    """Message counts by result. Each message is counted once.
+
+    `unchecked` covers bad, stale and partial values, and the values of detectors.
+    """
 
     right: int = 0
     wrong: int = 0
@@ -41,13 +45,13 @@ class Counts(msgspec.Struct):
 
 
 class Checker:
-    """A `Witness` of the simulators, which also gets what arrives at the broker."""
+    """Compares the messages from the broker with what the simulators report to it as their `Witness`."""
 
     def __init__(self, site: Site, clock: Clock, *, step_ns: int) -> None:
         self.values: Final = Counts()
         self.bridged: Final = Counts()
         self.alarms: Final = Counts()
-        self.items: Final = Counts()  # of documents, once for each destination
+        self.items: Final = Counts()  # document items, counted once per destination
         self.faults: Final[list[str]] = []
         self.calculations: Final = Calculations(site)
         self._clock: Final = clock
@@ -58,25 +62,26 @@ class Checker:
             if device.link in site.links
         }
         self._bridges: Final = {
-            one.target.name: one.source.name for rule in site.bridge for one in rule.points
+            point.target.name: point.source.name for rule in site.bridge for point in rule.points
         }
-        self._first_values: Final[dict[str, Value]] = {}  # that targets of bridges have by themselves
-        self._last: Final[dict[str, Any]] = {}  # by tag; None: it is not good
-        self._record = (0, 0)  # epoch and number of the newest one
-        self._parts: Final[set[tuple[str, int]]] = set()  # its messages
+        # initial values of bridge targets, which no bridge wrote
+        self._first_values: Final[dict[str, Value]] = {}
+        self._last: Final[dict[str, Any]] = {}  # last value by tag; None if its quality is not good
+        self._record = (0, 0)  # epoch and sequence number of the newest record
+        self._parts: Final[set[tuple[str, int]]] = set()  # messages received for the newest record
         self._records = 0
-        self._highest: Final[dict[int, int]] = {}  # number by epoch
+        self._highest: Final[dict[int, int]] = {}  # highest sequence number by epoch
         self._last_numbers: Mapping[int, int] = {}
         self._due_items: set[tuple[str, str]] = set()
         self._alarm_sequence = 0
         self._routes: Final = () if (documents := site.section(DocumentsSpec)) is None else documents.routes
-        self._awaited: Final[dict[tuple[str, str], str]] = {}  # destination, item → content
+        self._awaited: Final[dict[tuple[str, str], str]] = {}  # (destination, item) → expected content
         self._arrived: Final[dict[tuple[str, str], str]] = {}
 
-    # What the simulators do
+    # Reports from the simulators
 
     def shows(self, name: str, value: Value, *, resolution: float = 0.0, event_ns: int | None = None) -> None:
-        """As `Witness.shows`. What a bridge has written must be a value of its source."""
+        """Implement `Witness.shows`, and check that a value written by a bridge came from its source."""
         readings, at_ms = self._readings[name], (event_ns or self._clock.wall_ns()) // 10**6
         readings.resolution = resolution
         is_change = readings.show(value, at_ms=at_ms, is_event=event_ns is not None)
@@ -88,17 +93,18 @@ class Checker:
             )
 
     def sent(self, source: str, item: str, content: str) -> None:
-        """As `Witness.sent`."""
+        """Implement `Witness.sent`: expect the item at every destination that it is routed to."""
         for route in self._routes:
             if not route.sources or source in route.sources:
                 self._awaited.update({(destination, item): content for destination in route.to})
 
     def arrived(self, destination: str, item: str, content: str | None) -> None:
-        """As `Witness.arrived`."""
+        """Implement `Witness.arrived`: check the item against the content that was sent."""
         key = (destination, item)
         if key in self._arrived and content in (None, self._arrived[key]):
-            self._arrived[key] = self._arrived.pop(key)  # it is the newest again
-            self.items.repeated += content is not None  # a list of references names the earlier ones again
+            self._arrived[key] = self._arrived.pop(key)  # move it to the newest position
+            # a list of references repeats earlier items; not a duplicate
+            self.items.repeated += content is not None
             return
         expected = self._awaited.pop(key, None)
         if expected is not None:
@@ -110,10 +116,10 @@ class Checker:
             self.items, is_right, f"{destination}, {item}: found {content}, expected {expected or 'nothing'}"
         )
 
-    # What arrives at the broker
+    # Messages from the broker
 
     def take(self, topic: str, payload: bytes) -> None:
-        """A message of `TOPICS`."""
+        """Check a message that was received on one of `TOPICS`."""
         try:
             fields = msgspec.json.decode(payload, type=dict[str, Any])
             if topic.startswith("alarms/"):
@@ -128,10 +134,10 @@ class Checker:
             )
 
     def _is_new(self, topic: str, fields: dict[str, Any]) -> bool:
-        """Records come in order, and some again after a broken connection."""
+        """Return whether a message is new. Records arrive in order, but some are resent after a reconnect."""
         record, part = (fields["e"], fields["n"]), (topic, fields.get("p", 0))
         if record > self._record:
-            if record[0] != self._record[0]:  # the gateway was stopped
+            if record[0] != self._record[0]:  # the gateway was restarted
                 for readings in self._readings.values():
                     readings.interrupt()
             self._record, self._records = record, self._records + 1
@@ -174,7 +180,10 @@ class Checker:
             self._miss(self.values, skipped, f"{name}: {skipped} events before {at_ms} did not arrive")
 
     def _check_sum(self, name: str, value: float, at_ms: int, received_ms: int) -> None:
-        """After an outage, one part can be a late event while another one is its last known value."""
+        """Check a sum against every combination of its operands' possible values.
+
+        After an outage, one operand can be a late event while another is its last known value.
+        """
         parts = [
             {
                 *self._readings[part].around(at_ms),
@@ -184,8 +193,12 @@ class Checker:
             - {None}
             for part in self.calculations.sums[name]
         ]
-        is_right = any(math.isclose(value, sum(one), rel_tol=_SUM_ROUNDING) for one in product(*parts))
-        self._count(self.values, is_right, f"{name} at {at_ms}: found {value}, expected the sum of its parts")
+        is_right = any(
+            math.isclose(value, sum(operands), rel_tol=_SUM_ROUNDING) for operands in product(*parts)
+        )
+        self._count(
+            self.values, is_right, f"{name} at {at_ms}: found {value}, expected the sum of its operands"
+        )
 
     def _take_alarm(self, fields: dict[str, Any]) -> None:
         if fields["sequence"] <= self._alarm_sequence:
@@ -207,55 +220,64 @@ class Checker:
             f"{fields['name']}: raised at {value}, expected a value of the device beyond {limit}",
         )
 
-    # The end
+    # End of the run
 
     def close_at(self, last_numbers: Mapping[int, int]) -> None:
-        """What was made until now is due. `last_numbers`: of each epoch of the gateway."""
+        """Mark everything produced so far as due.
+
+        `last_numbers` has the gateway's last sequence number per epoch.
+        """
         self._due_items = set(self._awaited)
         self._last_numbers = last_numbers
 
     @property
     def absent_numbers(self) -> int:
-        """How many of the gateway's numbers no value has had, up to the highest that is known."""
+        """The count of sequence numbers, up to the highest known one, for which no value was received."""
         epochs = self._last_numbers.keys() | self._highest.keys()
-        numbers = sum(max(self._last_numbers.get(one, 0), self._highest.get(one, 0)) for one in epochs)
+        numbers = sum(max(self._last_numbers.get(epoch, 0), self._highest.get(epoch, 0)) for epoch in epochs)
         return numbers - self._records
 
     def outstanding(self) -> Counter[str]:
-        """What is due since `close_at` and has not arrived, in words."""
+        """Count, by description, the items that are due since `close_at` and have not arrived."""
         late = self._due_items & self._awaited.keys()
-        found = Counter(f"{destination}: {_ITEMS_MISSING}" for destination, _ in late)
-        alarms = self.alarms.right + self.alarms.wrong + self.alarms.unchecked  # they take numbers, too
-        found["broker: numbered records did not arrive"] = self.absent_numbers - alarms
+        missing = Counter(f"{destination}: {_ITEMS_MISSING}" for destination, _ in late)
+        # alarms use sequence numbers too
+        alarms = self.alarms.right + self.alarms.wrong + self.alarms.unchecked
+        missing["broker: numbered records did not arrive"] = self.absent_numbers - alarms
         now_ms = self._clock.wall_ns() // 10**6
         for name, readings in self._readings.items():
             last = self._last.get(name)
-            found[f"{name}: its present value did not arrive"] = last is None or not readings.had(
+            missing[f"{name}: its current value did not arrive"] = last is None or not readings.had(
                 last, now_ms
             )
-        return +found
+        return +missing
 
     def finish(self) -> None:
-        """What is outstanding now is missing."""
-        for words, number in self.outstanding().items():
-            self._miss(self.items if _ITEMS_MISSING in words else self.values, number, f"{words} ({number})")
+        """Count everything that is still outstanding as missing."""
+        for description, number in self.outstanding().items():
+            self._miss(
+                self.items if _ITEMS_MISSING in description else self.values,
+                number,
+                f"{description} ({number})",
+            )
 
-    def _count(self, counts: Counts, is_right: bool, fault: str) -> None:  # noqa: FBT001 - always an expression
+    # always an expression
+    def _count(self, counts: Counts, is_right: bool, message: str) -> None:  # noqa: FBT001
         if is_right:
             counts.right += 1
         else:
             counts.wrong += 1
-            self._note(fault)
+            self._note(message)
 
-    def _miss(self, counts: Counts, number: int, fault: str) -> None:
+    def _miss(self, counts: Counts, number: int, message: str) -> None:
         counts.missing += number
-        self._note(fault)
+        self._note(message)
 
-    def _note(self, fault: str) -> None:
+    def _note(self, message: str) -> None:
         if len(self.faults) < FAULTS_MAX:
-            self.faults.append(fault)
+            self.faults.append(message)
 
 
 def _is_doubted(quality: str) -> bool:
-    """Whether the gateway says itself that the value is not the device's present one, or not complete."""
+    """Return whether a quality marks the value as outdated, substituted or incomplete."""
     return any(reason in quality for reason in ("stale", "partial", "substituted", "blocked", "comm-lost"))

@@ -1,4 +1,4 @@
-"""What one tag of a simulated device has shown over time, to compare with what arrives at the broker."""
+"""The value history of one simulated tag, for comparison with the messages from the broker."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from typing import Any, Final, NamedTuple
 
 from gateway.core.point import Value
 
-SHOWN_MAX: Final = 100_000  # values of a tag that wait for their messages: a day of the plant
-SCAN_MS: Final = 15_000  # a scan has the time of its first answer; five more may each take almost 3 s
-LATE_MAX: Final = 100  # values that a device may still deliver as events after a newer one
+SHOWN_MAX: Final = 100_000  # values kept per tag until their messages arrive; about a day of the plant
+SCAN_MS: Final = 15_000  # a scan is stamped at its first response; five more may each take almost 3 s
+LATE_MAX: Final = 100  # older values that a device may still deliver as events after a newer one
 _FLOAT32_ERROR: Final = 2**-23
 
 
@@ -20,18 +20,21 @@ class _Shown(NamedTuple):
 
 
 class Readings:
-    """Times are ms of the wall clock, as in messages."""
+    """The value history of one tag. Times are wall-clock milliseconds, as in the messages."""
 
     def __init__(self, *, age_ms: int) -> None:
-        """`age_ms`: how far the time of a message may be from the time when the device had its value."""
+        """`age_ms` is the allowed difference between a message's timestamp and the time when the device had
+        the value.
+        """
         self.resolution = 0.0
         self._age_ms: Final = age_ms
         self._shown: Final[deque[_Shown]] = deque(maxlen=SHOWN_MAX)
-        self._events_ms: Final[deque[int]] = deque(maxlen=SHOWN_MAX)  # that have not arrived yet
-        self._is_following = False  # the last message was an event, so no later one may be left out
+        # times of events that have not arrived yet
+        self._events_ms: Final[deque[int]] = deque(maxlen=SHOWN_MAX)
+        self._is_following = False  # the last message was an event, so no later event may be skipped
 
     def show(self, value: Value, *, at_ms: int, is_event: bool) -> bool:
-        """The device has this value now. Returns whether that is a change."""
+        """Record the device's current value and return whether it changed."""
         if self._shown and self._shown[-1].value == value:
             return False
         self._shown.append(_Shown(at_ms, value))
@@ -40,23 +43,25 @@ class Readings:
         return True
 
     def around(self, at_ms: int) -> Iterator[Any]:
-        """The values that a message with this time can have."""
+        """Yield the values that a message with this timestamp may have."""
         before = None
-        for shown in self._shown:
-            if shown.since_ms > at_ms + self._age_ms + SCAN_MS:
+        for sample in self._shown:
+            if sample.since_ms > at_ms + self._age_ms + SCAN_MS:
                 break
-            if before is not None and shown.since_ms >= at_ms - self._age_ms:
+            if before is not None and sample.since_ms >= at_ms - self._age_ms:
                 yield before.value
-            before = shown
+            before = sample
         if before is not None:
             yield before.value
 
     def had(self, value: object, at_ms: int) -> bool:
-        """Whether the device had this value at that time, or close to it."""
-        return any(self._is_same(shown, value) for shown in self.around(at_ms))
+        """Return whether the device had this value at or near the given time."""
+        return any(self._is_same(expected, value) for expected in self.around(at_ms))
 
     def arrive(self, at_ms: int) -> int:
-        """A good value with this time has arrived. Returns how many events before it were left out."""
+        """Record the arrival of a good value with this timestamp, and return how many earlier events were
+        skipped.
+        """
         while len(self._shown) > LATE_MAX and self._shown[LATE_MAX].since_ms < at_ms - self._age_ms:
             self._shown.popleft()
         skipped, events = 0, self._events_ms
@@ -69,10 +74,13 @@ class Readings:
         return skipped if was_following and self._is_following else 0
 
     def interrupt(self) -> None:
-        """The gateway cannot read the device, or was stopped. A simulator keeps no events meanwhile."""
+        """Record that the gateway was stopped or cannot read the device.
+
+        Simulators buffer no events in that time.
+        """
         self._is_following = False
 
-    def _is_same(self, shown: Value, value: object) -> bool:
-        if isinstance(shown, float) and isinstance(value, int | float):
-            return abs(shown - value) <= self.resolution / 2 + abs(shown) * _FLOAT32_ERROR
-        return shown == value
+    def _is_same(self, expected: Value, value: object) -> bool:
+        if isinstance(expected, float) and isinstance(value, int | float):
+            return abs(expected - value) <= self.resolution / 2 + abs(expected) * _FLOAT32_ERROR
+        return expected == value

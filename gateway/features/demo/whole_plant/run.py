@@ -1,7 +1,7 @@
 """`gateway demo plant`: a device of every protocol, the gateway, and a subscriber that checks every value.
 
-Simulators and subscriber run in this process. The broker, the gateway and its console are processes of their
-own that end with this one.
+The simulators and the subscriber run in this process. The broker, the gateway and its console are child
+processes that exit with this one.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from gateway.terminal.watch import Screen, open_screen, refresh
 STEP_NS: Final = 10**9
 MESSAGE_EVERY_NS: Final = 5 * 10**9
 IMAGE_EVERY_NS: Final = 15 * 10**9
-PATIENCE_S: Final = 120.0  # for a part to start, and for the last values to arrive: also on a small machine
+PATIENCE_S: Final = 120.0  # for a process to start, or the last values to arrive; allows for a small machine
 LOOK_S: Final = 0.5
 
 
@@ -53,10 +53,10 @@ def whole_plant(
     broker: brokers.BrokerKind | None = None,
     console: Console | None = None,
 ) -> int:
-    """Run until Ctrl-C or SIGTERM, or for `for_s` seconds; show a live table, then a summary.
+    """Run until Ctrl-C or SIGTERM, or for `for_s` seconds. Show a live table, then a summary.
 
-    Returns 1 if something arrived wrong or not at all, or a part failed; the logs are kept then. Raises
-    `GatewayError` where an extra or a broker is not installed.
+    Return 1, and keep the logs, if anything is wrong or missing or a process failed; otherwise return 0.
+    Raises `GatewayError` if a required extra or a broker is not installed.
     """
     require_extras()
     kind, console = broker or brokers.choose(), console or Console()
@@ -81,10 +81,10 @@ def whole_plant(
 
 
 class _Plant:
-    """The parts, and what was seen of them."""
+    """The plant demo's processes and the results observed so far."""
 
     def __init__(self, site: Site, directory: Path, console: Console) -> None:
-        self._clock: Final = TrustedClock(SystemClock())  # as the gateway of the plant trusts it
+        self._clock: Final = TrustedClock(SystemClock())  # trusted, as in the plant's gateway configuration
         self.checker: Final = Checker(site, self._clock, step_ns=STEP_NS)
         self._site: Final = site
         self._directory: Final = directory
@@ -99,7 +99,10 @@ class _Plant:
         self._ran_s = 0.0
 
     async def run(self, broker: brokers.BrokerKind, for_s: float | None) -> None:
-        """A signal ends it at once: what is on its way then is not waited for, and not counted as missing."""
+        """Run the plant.
+
+        A signal stops it immediately; messages still in flight are not counted as missing.
+        """
         simulated = SimulatedSite(
             site=self._site,
             clock=self._clock,
@@ -126,7 +129,7 @@ class _Plant:
                     await self._watch(screen, for_s)
                 await self._await_the_rest()
             finally:
-                await asyncio.to_thread(self._children["gateway"].stop)  # while its devices are still there
+                await asyncio.to_thread(self._children["gateway"].stop)  # while its devices are still running
             for task in tasks:
                 task.cancel()
 
@@ -142,7 +145,7 @@ class _Plant:
     async def _start_gateway(self) -> None:
         state, config = self._directory / "state", self._site.directory
         state.mkdir()
-        os.environ["STATE_DIRECTORY"] = str(state)  # as systemd would give it
+        os.environ["STATE_DIRECTORY"] = str(state)  # as systemd would set it
         visitor = admit_visitor(state)
         gateway = await self._start(
             "gateway", gateway_command(config), lambda _child: self._gateway_answers()
@@ -150,14 +153,14 @@ class _Plant:
         self._say(f"gateway    pid {gateway.pids()[0]}, {self._client.url}/v1/status, {config}")
         command = [*CONSOLE, "--state", str(state)]
         await self._start("console", command, lambda child: b"console listens" in child.log.read_bytes())
-        self._say(f"look at it in a browser: http://{self._site.console.listen}/display#{visitor}")
+        self._say(f"open in a browser: http://{self._site.console.listen}/display#{visitor}")
 
     async def _start(self, name: str, command: list[str], is_ready: Callable[[Child], bool]) -> Child:
         child = self._children[name] = Child(name, command, log=self._directory / f"{name}.log")
-        ends_s = time.monotonic() + PATIENCE_S
+        deadline_s = time.monotonic() + PATIENCE_S
         while not await asyncio.to_thread(is_ready, child):
             child.require_running()
-            if time.monotonic() > ends_s:
+            if time.monotonic() > deadline_s:
                 raise ChildFailed(f"{name} is not ready after {PATIENCE_S:g} s:\n{child.last_words()}")
             await asyncio.sleep(0.1)
         return child
@@ -173,7 +176,7 @@ class _Plant:
         while True:
             for message in await asyncio.to_thread(self._subscriber.messages, wait_s=LOOK_S):
                 self.checker.take(message.topic, message.payload)
-            await asyncio.sleep(0.05)  # fewer and larger reads
+            await asyncio.sleep(0.05)  # batch messages into fewer reads
 
     async def _watch(self, screen: Screen, for_s: float | None) -> None:
         self._began_s = time.monotonic()
@@ -189,33 +192,33 @@ class _Plant:
             self._ran_s = time.monotonic() - self._began_s
 
     async def _await_the_rest(self) -> None:
-        """Everything that the gateway and the simulators have made until now must arrive."""
+        """Wait until everything that the gateway and the simulators have produced so far has arrived."""
         status = await asyncio.to_thread(self._client.status)
         self.checker.close_at({status.epoch: status.seq})
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(PATIENCE_S):
-                while self.checker.outstanding():  # noqa: ASYNC110 - it depends on the time, too
+                while self.checker.outstanding():  # noqa: ASYNC110 - the condition also depends on the time
                     await asyncio.sleep(0.1)
         self.checker.finish()
 
     def stop(self) -> list[str]:
-        """End the processes; returns what went wrong with that."""
+        """Stop the child processes and return error messages for an unclean exit of the gateway."""
         self._subscriber.close()
         self._client.close()
         codes = {name: child.stop() for name, child in reversed(self._children.items())}
         if not codes.get("gateway") or not self._ran_s:
             return []
-        words = self._children["gateway"].last_words()
-        return [f"the gateway ended with exit code {codes['gateway']}, expected 0\n{words}"]
+        log_tail = self._children["gateway"].last_words()
+        return [f"the gateway exited with code {codes['gateway']}, expected 0\n{log_tail}"]
 
     def print_summary(self, failures: list[str]) -> None:
-        """Counts, and what is wrong."""
+        """Print the counts and any failures."""
         checker = self.checker
         if self._console.is_terminal and self._ran_s:
-            self._console.print(self._view)  # what was on the screen stays to be read
+            self._console.print(self._view)  # keep the last table visible
             self._console.print()
         self._say(f"plant ended after {duration(self._ran_s)}")
-        unchecked = "without a value, partial, or of " + ", ".join(checker.calculations.unknown)
+        unchecked = "null, partial, or from " + ", ".join(checker.calculations.unknown)
         self._say(f"  values     {_said(checker.values)}")
         self._say(f"             {count(checker.values.unchecked)} not checked: {unchecked}")
         self._say(f"  bridged    {checker.bridged.right} right, {checker.bridged.wrong} wrong")

@@ -1,4 +1,4 @@
-"""The simulators that a site needs: one of each of its drivers."""
+"""Finds the simulators that a site needs, one for each of its drivers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from gateway.pipeline.plan.plugins import part_of
 
 
 def require_extras() -> None:
-    """Raises `GatewayError` with the extras that are not installed, and the command that installs them."""
+    """Raise `GatewayError` if extras are missing.
+
+    The message lists them and the command that installs them.
+    """
     missing = sorted({extra for module, (_, extra) in DRIVER_LIBRARIES.items() if find_spec(module) is None})
     if missing:
         command = how_to_install(*missing)
@@ -22,17 +25,17 @@ def require_extras() -> None:
 
 
 def simulators_of(site: Site) -> dict[str, SiteSimulator]:
-    """By the kind of driver. Raises `GatewayError` for one that has none."""
+    """Return the site's simulators by driver name. Raises `GatewayError` if a driver has no simulator."""
     kinds = [link.driver for link in site.links.values() if not link.is_server]
     if (documents := site.section(DocumentsSpec)) is not None:
         kinds += [end.driver for end in documents.sources.values()]
         kinds += [end.driver for end in documents.destinations.values()]
-    found = {}
+    simulators = {}
     for kind in kinds:
         simulator = part_of(kind, lambda driver: driver.site_simulator())
         if simulator is None:
             raise GatewayError(
                 f"{site.directory}: found driver {kind}, expected one that simulates its devices"
             )
-        found[kind] = simulator
-    return found
+        simulators[kind] = simulator
+    return simulators

@@ -1,4 +1,4 @@
-"""`gateway documents`, and what the documents feature adds to the commands of the gateway.
+"""`gateway documents`, and the documents feature's additions to other gateway commands.
 
 Start with `queues`.
 """

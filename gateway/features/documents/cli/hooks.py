@@ -1,4 +1,4 @@
-"""What documents add to `gateway check` and `gateway journal stat`."""
+"""The documents feature's additions to `gateway check` and `gateway journal stat`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 
 class Hooks(CommandHooks):
-    """The methods that take a site import nothing unless it has the section."""
+    """Command hooks for documents.
+
+    Methods that take a site import nothing unless it has a `documents` section.
+    """
 
     def warnings(self, site: Site, state: Path) -> Iterator[Problem]:
         """Warn of documents on an unencrypted disk."""

@@ -18,12 +18,15 @@ if TYPE_CHECKING:
     from gateway.features.documents.records import StoredDocument
 
 
-@click.command("documents", short_help="Print every document of a journal, without its contents.")
+@click.command("documents", short_help="Print a journal's documents, without their content.")
 @click.argument("directory", type=click.Path(path_type=Path), metavar="DIR")
 @click.option("--after", metavar="EPOCH/NUMBER", default="0/0", help="Only documents after this one.")
 def journal_documents(directory: Path, after: str) -> None:
-    """Print each document in DIR (a state directory) as a line of JSON: what it is and which destinations it
-    waits for, without its contents; exit 1 if damaged."""
+    """Print a journal's documents, without their content.
+
+    Each document in DIR (a state directory) is printed as a line of JSON, with its metadata and the
+    destinations that it is still queued for. The exit code is 1 if the journal is damaged.
+    """
     from gateway.disk.filesystem import RealFileSystem
     from gateway.features.documents.inspection import look_at_documents
     from gateway.pipeline.journal.inspection import journal_directory
@@ -41,7 +44,7 @@ def journal_documents(directory: Path, after: str) -> None:
 
 
 def _without_contents(stored: StoredDocument, waiting: Sequence[str]) -> dict[str, Any]:
-    """Return the fields to print. The routing fields may be patient data, and are left out."""
+    """Return the fields to print. The routing fields are omitted because they may be patient data."""
     from gateway.core.figures import rfc3339
     from gateway.features.documents.records import id_text
 
@@ -65,15 +68,13 @@ def _without_contents(stored: StoredDocument, waiting: Sequence[str]) -> dict[st
 def stat_lines(view: DocumentsView) -> Iterator[str]:
     """Yield the size of the stored documents, and the backlog of each destination."""
     count, size = view.objects()
-    spool = f", {count} large objects with {figures.size(size)}" if count else ""
+    spool = f", {count} large objects totalling {figures.size(size)}" if count else ""
     records = sum(segment.records for segment in view.lane.files)
     yield f"documents: {records} records, {figures.size(view.lane.size_bytes)}{spool}"
     for queue in view.queues():
-        held = "" if queue.held is None else f"; held: {queue.held}"
-        waits = (
-            f"{queue.waiting} wait, {figures.size(queue.waiting_bytes)}"
-            if queue.waiting
-            else "has everything"
+        hold_text = "" if queue.held is None else f"; held: {queue.held}"
+        backlog = (
+            f"{queue.waiting} waiting, {figures.size(queue.waiting_bytes)}" if queue.waiting else "up to date"
         )
         lost = f", {queue.lost} lost" if queue.lost else ""
-        yield f"  for {queue.name}: {waits}{lost}{held} (as last saved)"
+        yield f"  for {queue.name}: {backlog}{lost}{hold_text} (as last saved)"

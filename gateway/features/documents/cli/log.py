@@ -1,4 +1,4 @@
-"""`gateway documents log`: who did what with documents and patients, and when. From the audit files."""
+"""`gateway documents log`: prints the audit records about documents and patients."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _HEAD: Final = ("TIME", "WHO", "DID", "WHERE", "DOCUMENT", "WHAT")
 def log_lines(
     state: Path | None, ids: Sequence[str], *, begin: str | None, end: str | None, limit: int, as_json: bool
 ) -> Iterator[str]:
-    """The newest `limit`, oldest first. Raises `GatewayError`."""
+    """Yield output lines for the newest `limit` audit records, oldest first. Raises `GatewayError`."""
     since, until = _moment("--from", begin, "0"), _moment("--to", end, "9")
     newest: deque[tuple[str, bytes]] = deque(maxlen=limit)
     count = 0
@@ -35,15 +35,15 @@ def log_lines(
     if as_json:
         yield from (line.decode() for _, line in newest)
     elif not newest:
-        yield "nothing matches"
+        yield "no matching records"
     else:
         yield from table([_HEAD, *(_row(msgspec.json.decode(line)) for _, line in newest)])
         if count > limit:
-            yield f"and {count - limit} older ones: see --limit, --from and --to"
+            yield f"and {count - limit} older records: see --limit, --from and --to"
 
 
 def _moment(option: str, text: str | None, default: str) -> str:
-    """As the lines have it, so that texts can be compared."""
+    """Convert a time option to the audit records' timestamp format, so that they can be compared as text."""
     if text is None:
         return default
     try:
@@ -52,25 +52,25 @@ def _moment(option: str, text: str | None, default: str) -> str:
         raise GatewayError(f"{option}: {error}") from None
 
 
-def _ids(said: dict[str, Any]) -> list[str]:
-    return [*said.get("ids", ()), said.get("id", "")]
+def _ids(record: dict[str, Any]) -> list[str]:
+    return [*record.get("ids", ()), record.get("id", "")]
 
 
-def _row(said: dict[str, Any]) -> tuple[str, ...]:
-    outcome, count = said.get("outcome", ""), said.get("documents", 0)
-    what = [
-        said.get("label", ""),
+def _row(record: dict[str, Any]) -> tuple[str, ...]:
+    outcome, count = record.get("outcome", ""), record.get("documents", 0)
+    details = [
+        record.get("label", ""),
         f"{count} document{'s' * (count > 1)}" if count else "",
-        f"searched {', '.join(said['places'])}" if "places" in said else "",
-        first_few(said.get("resources", ()), RESOURCES_SHOWN),
-        said.get("reason", "") or said.get("why", ""),
+        f"searched {', '.join(record['places'])}" if "places" in record else "",
+        first_few(record.get("resources", ()), RESOURCES_SHOWN),
+        record.get("reason", "") or record.get("why", ""),
     ]
-    who = said.get("by") or said.get("sender") or ""
+    actor = record.get("by") or record.get("sender") or ""
     return (
-        said["time"],
-        f"{who} from {said['peer']}" if said.get("peer") else who,
-        f"{said['did']} ({outcome})" if outcome in {"asked", "failed"} else said["did"],
-        said.get("destination") or said.get("source") or said.get("device") or "",
-        ", ".join(filter(None, _ids(said))),
-        "; ".join(filter(None, what)),
+        record["time"],
+        f"{actor} from {record['peer']}" if record.get("peer") else actor,
+        f"{record['did']} ({outcome})" if outcome in {"asked", "failed"} else record["did"],
+        record.get("destination") or record.get("source") or record.get("device") or "",
+        ", ".join(filter(None, _ids(record))),
+        "; ".join(filter(None, details)),
     )

@@ -1,4 +1,4 @@
-"""`gateway documents`: what passes through, what waits and why, and what people do about it."""
+"""`gateway documents`: commands that show documents and queues, and act on them."""
 
 from __future__ import annotations
 
@@ -27,12 +27,14 @@ if TYPE_CHECKING:
 Texts = tuple[str, ...]
 
 _STATE: Final = state_option("directory")
-_WHY: Final = click.option("--why", default="", help="The reason, in a few words.")
+_WHY: Final = click.option("--why", default="", help="A short reason for the audit log.")
 _TO: Final = click.argument("destination", metavar="DESTINATION")
 _IDS: Final = click.argument("ids", metavar="[ID]...", nargs=-1)
 T = TypeVar("T", bound=msgspec.Struct)
 
-_MISSING: Final = "this gateway serves no documents: see `documents` in its configuration, and its log"
+_MISSING: Final = (
+    "documents are not available on this gateway: check `documents` in its configuration, and its log"
+)
 
 
 def _person(command: Command) -> Command:
@@ -42,14 +44,17 @@ def _person(command: Command) -> Command:
 
 
 def _query(command: Command) -> Command:
-    """Which documents."""
+    """Add the document filter options to a command."""
     for option in (
         click.option(
-            "--where", multiple=True, metavar="PLACE=TEXT", help="Text at a place of the document: PID-3=4711"
+            "--where",
+            multiple=True,
+            metavar="PLACE=TEXT",
+            help="Filter by the text at a field path: PID-3=4711",
         ),
-        click.option("--label", multiple=True, metavar="TEXT", help="Label in the list: 'ADT^A01*'"),
-        click.option("--source", multiple=True, metavar="NAME", help="Its source."),
-        click.option("--type", multiple=True, metavar="TYPE", help="Its type, such as json."),
+        click.option("--label", multiple=True, metavar="TEXT", help="Filter by label: 'ADT^A01*'"),
+        click.option("--source", multiple=True, metavar="NAME", help="Filter by source."),
+        click.option("--type", multiple=True, metavar="TYPE", help="Filter by document type, such as json."),
         click.option("--to", metavar="TIME", help="Accepted before this time."),
         click.option("--from", metavar="TIME", help="Accepted since: -2h, 2026-05-01, 2026-05-01T12:00 …"),
     ):
@@ -57,65 +62,79 @@ def _query(command: Command) -> Command:
     return command
 
 
-@click.group(short_help="Show documents and their queues; hold, release, send again.")
+@click.group(short_help="Show documents; hold, release or resend queues.")
 def documents() -> None:
-    """Show the documents of a running gateway and their queues; hold queues, send documents again.
+    """Show documents; hold, release or resend queues.
 
-    Only `show` prints the content of documents. In TEXT, `*` is any text, and `!` in front excludes.
+    These commands act on a running gateway. Only `show` prints the content of documents. In TEXT, `*` matches
+    any text and a leading `!` excludes.
     """
 
 
-@documents.command(short_help="Show sources and queues, and why one stands still.")
+@documents.command(short_help="Show the status of sources and queues.")
 @JSON_OPTION
 @_STATE
 def status(as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as click hands it over
-    """Show where documents come from and what waits for each destination, since when, and why."""
+    """Show the status of sources and queues.
+
+    For each destination, this shows how many documents are waiting, since when, and why.
+    """
     write_out("\n".join(queues(directory, as_json=as_json)))
 
 
-@documents.command("list", short_help="List documents and their results.")
+@documents.command("list", short_help="List documents and their outcomes.")
 @_query
 @click.option("--for", "destination", metavar="DESTINATION", help="Only documents for this destination.")
 @click.option(
     "--outcome",
     type=click.Choice(["waiting", "delivered", "refused", "deleted"]),
-    help="Only documents with this result, at any destination or at that of --for.",
+    help="Only documents with this outcome, at any destination or at the one given by --for.",
 )
 @click.option(
     "--limit",
     type=click.IntRange(1, 10_000),
     default=100,
     show_default=True,
-    help="How many, the newest ones.",
+    help="Maximum number of documents; the newest are shown.",
 )
 @JSON_OPTION
 @_STATE
 def list_(as_json: bool, directory: Path | None, destination: str | None, **query: Any) -> None:  # noqa: FBT001
-    """List documents without their contents, oldest first: what each one is, and its result."""
+    """List documents and their outcomes.
+
+    Documents are listed oldest first, without their content.
+    """
     write_out("\n".join(listed(directory, {**query, "for": destination}, as_json=as_json)))
 
 
-@documents.command(short_help="Print one document, for those who may look at it.")
+@documents.command(short_help="Print a document's content (authorised users only).")
 @click.argument("id_", metavar="ID")
 @_person
 def show(id_: str, why: str, by: str, directory: Path | None) -> None:
-    """Print the document with this ID as it came, on a terminal as text: `> FILE` saves it.
+    """Print a document's content.
 
-    `documents: readers` in the configuration says who may. The audit says who did.
+    The document with this ID is printed as it was received, or as text on a terminal. Use `> FILE` to save
+    it.
+
+    Only the users in `documents: readers` in the configuration may do this. Each access is audited.
     """
-    found = content(directory, {"id": id_, "by": by, "why": why})
+    data = content(directory, {"id": id_, "by": by, "why": why})
     if sys.stdout.isatty():
-        echo(as_text(found))
+        echo(as_text(data))
     else:
-        sys.stdout.buffer.write(found)
+        sys.stdout.buffer.write(data)
 
 
-@documents.command(short_help="Show who did what with documents, and when.")
+@documents.command(short_help="Show the audit log of documents.")
 @_IDS
 @click.option("--from", "begin", metavar="TIME", help="Since: -2h, 2026-05-01, 2026-05-01T12:00 …")
 @click.option("--to", "end", metavar="TIME", help="Before this time.")
 @click.option(
-    "--limit", type=click.IntRange(1), default=100, show_default=True, help="How many, the newest ones."
+    "--limit",
+    type=click.IntRange(1),
+    default=100,
+    show_default=True,
+    help="Maximum number of records; the newest are shown.",
 )
 @JSON_OPTION
 @_STATE
@@ -127,81 +146,104 @@ def log(
     as_json: bool,  # noqa: FBT001 - as click hands it over
     directory: Path | None,
 ) -> None:
-    """Show the audit, of documents with these IDs or of all: what came in and went out, and what people did.
+    """Show the audit log of documents.
 
-    It reads the files in the state directory, and needs no running gateway.
+    It lists what was received and sent, and the actions of users, for the documents with these IDs or for
+    all. The command reads the files in the state directory, and needs no running gateway.
     """
     from gateway.features.documents.cli.log import log_lines
 
     write_out("\n".join(log_lines(directory, ids, begin=begin, end=end, limit=limit, as_json=as_json)))
 
 
-@documents.command(short_help="Send nothing to a destination until it is released.")
+@documents.command(short_help="Pause delivery to a destination.")
 @_TO
 @_person
 def hold(destination: str, **person: Any) -> None:
-    """Send nothing to DESTINATION until `gateway documents release`; its documents wait."""
+    """Pause delivery to DESTINATION.
+
+    Its documents stay queued until `gateway documents release`.
+    """
     _ask("hold", destination, person)
 
 
-@documents.command(short_help="End a hold, or try again at once.")
+@documents.command(short_help="End a hold, or retry immediately.")
 @_TO
 @_person
 def release(destination: str, **person: Any) -> None:
-    """Send the waiting documents to DESTINATION: ends a hold, or the pause between two attempts."""
+    """Resume delivery to DESTINATION.
+
+    This ends a hold, or the delay before the next retry.
+    """
     _ask("release", destination, person)
 
 
-@documents.command(short_help="Set the next document aside, so that the others are sent.")
+@documents.command(short_help="Dead-letter the next document in a queue.")
 @_TO
 @_person
 def skip(destination: str, **person: Any) -> None:
-    """Set the next document for DESTINATION aside, as if it had been refused, so that the others are sent.
+    """Dead-letter the next document for DESTINATION.
 
-    `gateway documents retry` sends it again, `gateway documents delete` removes it for good.
+    It is treated as rejected, so that the others are sent. `gateway documents retry` resends it, and `gateway
+    documents delete` removes it permanently.
     """
     _ask("aside", destination, person)
 
 
-@documents.command(short_help="Send refused documents again.")
+@documents.command(short_help="Resend dead-lettered documents.")
 @_TO
 @_IDS
 @_person
 def retry(destination: str, ids: Texts, **person: Any) -> None:
-    """Send documents again that DESTINATION refused or that were set aside: those with these IDs, or all."""
+    """Resend dead-lettered documents to DESTINATION.
+
+    These are the documents that it rejected or that were skipped. Without IDs, all of them are resent.
+    """
     _ask("retry", destination, person, id=ids)
 
 
-@documents.command(short_help="Send any documents again, also delivered ones.")
+@documents.command(short_help="Resend any documents, including delivered ones.")
 @_TO
 @_IDS
 @_query
 @_person
 def replay(destination: str, ids: Texts, why: str, by: str, directory: Path | None, **query: Any) -> None:
-    """Send documents to DESTINATION again, in their order: those with these IDs, or those that match, such
-    as `--from 2026-05-01T08:00 --to 2026-05-01T12:00`. To see them first, use `gateway documents list`."""
+    """Resend documents to DESTINATION, in order.
+
+    Select them by ID or with filters, such as `--from 2026-05-01T08:00 --to 2026-05-01T12:00`. To preview the
+    selection, use `gateway documents list`.
+    """
     if not ids and not any(query.values()):
-        raise click.UsageError("found no ID and no --from, --to …, expected which documents to send again")
+        raise click.UsageError(
+            "found no ID and no filter such as --from or --to, expected a selection of documents to resend"
+        )
     _ask("replay", destination, {"why": why, "by": by, "directory": directory}, id=ids, **query)
 
 
-@documents.command(short_help="Remove refused documents for good.")
+@documents.command(short_help="Permanently remove dead-lettered documents.")
 @_TO
 @_IDS
-@click.option("--all", "is_all", is_flag=True, help="All refused documents.")
+@click.option("--all", "is_all", is_flag=True, help="All dead-lettered documents.")
 @_person
 def delete(destination: str, ids: Texts, is_all: bool, **person: Any) -> None:  # noqa: FBT001 - as above
-    """Remove documents that DESTINATION refused or that were set aside. Other destinations still get them."""
+    """Permanently remove dead-lettered documents.
+
+    These are the documents that DESTINATION rejected or that were skipped. Other destinations still receive
+    them.
+    """
     if bool(ids) == is_all:
         raise click.UsageError("expected IDs, or --all")
     _ask("delete", destination, person, id=ids)
 
 
-@documents.command(short_help="Remove the queue of a destination that no longer exists.")
+@documents.command(short_help="Discard the queue of a removed destination.")
 @_TO
 @_person
 def forget(destination: str, **person: Any) -> None:
-    """Remove all waiting documents of DESTINATION, which is no longer in the configuration."""
+    """Discard the queue of a removed destination.
+
+    This removes all waiting documents of DESTINATION, which must no longer be in the configuration.
+    """
     _ask("forget", destination, person)
 
 
@@ -212,107 +254,112 @@ def _ask(action: str, destination: str, person: dict[str, Any], **query: Any) ->
 
 
 def queues(state: Path | None, *, as_json: bool) -> Iterator[str]:
-    """Sources, destinations, and the room they take. Raises `GatewayError`."""
+    """Yield output lines for the sources, the destinations and the disk usage. Raises `GatewayError`."""
     from gateway.features.documents.api import PATH, DocumentsView
 
-    found = _call("GET", PATH, state, {}, DocumentsView)
+    view = _call("GET", PATH, state, {}, DocumentsView)
     if as_json:
-        yield msgspec.json.encode(found).decode()
+        yield msgspec.json.encode(view).decode()
         return
-    sources = [("SOURCE", "DRIVER", "ACCEPTED", "REFUSED", "TROUBLE"), *map(_source, found.sources)]
+    sources = [("SOURCE", "DRIVER", "ACCEPTED", "REFUSED", "TROUBLE"), *map(_source, view.sources)]
     yield from table(sources)
     yield ""
     head = ("DESTINATION", "STATE", "WAITING", "SIZE", "OLDEST", "REFUSED", "DELIVERED", "REASON")
-    yield from table([head, *map(_queue, found.destinations)])
+    yield from table([head, *map(_queue, view.destinations)])
     yield ""
-    unrouted = f"; {found.unrouted_total} were for nobody" if found.unrouted_total else ""
-    yield f"{size(found.size_bytes)} of {size(found.limit_bytes)} on disk{unrouted}"
+    unrouted = f"; {view.unrouted_total} matched no route" if view.unrouted_total else ""
+    yield f"{size(view.size_bytes)} of {size(view.limit_bytes)} on disk{unrouted}"
 
 
-def _source(one: DocumentSourceView) -> tuple[str, ...]:
-    trouble = "; ".join(filter(None, (one.trouble, one.warning)))
-    return one.name, one.driver, str(one.accepted_total), str(one.refused_total), trouble
+def _source(source: DocumentSourceView) -> tuple[str, ...]:
+    errors = "; ".join(filter(None, (source.trouble, source.warning)))
+    return source.name, source.driver, str(source.accepted_total), str(source.refused_total), errors
 
 
-def _queue(one: DocumentQueueView) -> tuple[str, ...]:
+def _queue(queue: DocumentQueueView) -> tuple[str, ...]:
     return (
-        one.name,
-        one.state,
-        str(one.waiting),
-        size(one.waiting_bytes) if one.waiting else "",
-        "" if one.oldest_s is None else duration(one.oldest_s),
-        str(one.refused),
-        str(one.delivered_total),
-        one.reason,
+        queue.name,
+        queue.state,
+        str(queue.waiting),
+        size(queue.waiting_bytes) if queue.waiting else "",
+        "" if queue.oldest_s is None else duration(queue.oldest_s),
+        str(queue.refused),
+        str(queue.delivered_total),
+        queue.reason,
     )
 
 
 def listed(state: Path | None, query: Mapping[str, Any], *, as_json: bool) -> Iterator[str]:
-    """Documents that match, a line each. Raises `GatewayError`."""
+    """Yield an output line for each matching document. Raises `GatewayError`."""
     from gateway.features.documents.api import LIST, DocumentList
 
-    found = _call("GET", LIST, state, query, DocumentList)
+    result = _call("GET", LIST, state, query, DocumentList)
     if as_json:
-        yield from (msgspec.json.encode(one).decode() for one in found.documents)
+        yield from (msgspec.json.encode(document).decode() for document in result.documents)
         return
-    if not found.documents:
-        yield "no document matches"
+    if not result.documents:
+        yield "no matching documents"
         return
     head = ("RECEIVED", "ID", "SOURCE", "TYPE", "SIZE", "WHAT", "OUTCOME")
-    yield from table([head, *map(_document, found.documents)])
-    if found.left_out:
-        yield f"and {found.left_out} older ones: see --limit, --from and --to"
+    yield from table([head, *map(_document, result.documents)])
+    if result.left_out:
+        yield f"and {result.left_out} older documents: see --limit, --from and --to"
 
 
 def _maps(outcome: OutcomeView) -> str:
-    """` by oru-r01-to-observation`: which maps write what is sent."""
+    """Return a suffix that names the maps used, such as ` by oru-r01-to-observation`."""
     return f" by {', '.join(name or 'no map' for name in outcome.maps)}" if outcome.maps else ""
 
 
-def _document(one: DocumentView) -> tuple[str, ...]:
-    became = ", ".join(
+def _document(document: DocumentView) -> tuple[str, ...]:
+    outcomes = ", ".join(
         f"{name}: {outcome.state}{_maps(outcome)}{f' ({outcome.reason})' if outcome.reason else ''}"
-        for name, outcome in one.outcomes.items()
+        for name, outcome in document.outcomes.items()
     )
     return (
-        one.received,
-        one.id,
-        one.source,
-        one.type,
-        size(one.size_bytes),
-        one.label,
-        became or "kept, for nobody",
+        document.received,
+        document.id,
+        document.source,
+        document.type,
+        size(document.size_bytes),
+        document.label,
+        outcomes or "stored, not routed",
     )
 
 
 def content(state: Path | None, fields: Mapping[str, Any]) -> bytes:
-    """One document itself. Raises `GatewayError`."""
+    """Fetch a document's content from the gateway. Raises `GatewayError`."""
     from gateway.features.documents.api import CONTENT
 
     return _answer("GET", CONTENT, state, fields)
 
 
 def as_text(document: bytes) -> str:
-    """For a terminal: a line for each segment or line. Raises `GatewayError` for an image or the like."""
+    """Format a document for a terminal, one line per segment or line.
+
+    Raises `GatewayError` for binary content.
+    """
     if b"\0" in document:
-        raise GatewayError(f"found {len(document)} bytes that are no text: save them with `> FILE`")
+        raise GatewayError(f"found {len(document)} bytes of binary data: save them with `> FILE`")
     return "\n".join(document.decode(errors="replace").splitlines())
 
 
 def ask(action: str, destination: str, state: Path | None, fields: Mapping[str, Any]) -> str:
-    """Have something done; what was. Raises `GatewayError`."""
+    """Request a queue action and return the description of its result. Raises `GatewayError`."""
     from gateway.features.documents.api import PATH, DocumentsDone
 
     target = f"{PATH}/{quote(destination, safe='')}"
     return _call("PUT", target, state, {"do": action, **fields}, DocumentsDone).done
 
 
-def _call(method: str, target: str, state: Path | None, fields: Mapping[str, Any], answer: type[T]) -> T:
-    return msgspec.json.decode(_answer(method, target, state, fields), type=answer)
+def _call(
+    method: str, target: str, state: Path | None, fields: Mapping[str, Any], response_type: type[T]
+) -> T:
+    return msgspec.json.decode(_answer(method, target, state, fields), type=response_type)
 
 
 def _answer(method: str, target: str, state: Path | None, fields: Mapping[str, Any]) -> bytes:
     from gateway.terminal.control_client import call
 
-    given = {name: value for name, value in fields.items() if value not in {None, "", ()}}
-    return call(method, target, state, given, missing=_MISSING)
+    parameters = {name: value for name, value in fields.items() if value not in {None, "", ()}}
+    return call(method, target, state, parameters, missing=_MISSING)

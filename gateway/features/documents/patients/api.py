@@ -1,6 +1,6 @@
-"""`/v1/patients`: which devices measure whom, and what people at the bed say about it.
+"""`/v1/patients`: shows and changes the assignment of bedside devices to patients.
 
-Only over the control socket: whoever may use it may know who the patients are.
+The routes are served only on the control socket: anyone with access to it may see patient identifiers.
 """
 
 from __future__ import annotations
@@ -33,54 +33,57 @@ _KEYS: Final = ("do", "device", "number", "authority", "at", "by")
 
 
 class DeviceView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One device that stands at a bed."""
+    """A bedside device and its current patient."""
 
     device: str
     bed: str
-    patient: str = ""  # number of the patient whose values it measures; empty: nobody's
+    patient: str = ""  # ID of the assigned patient; empty if there is none
     authority: str = ""
     since: str = ""
-    by: str = ""  # who said so
-    in_bed: str = ""  # number of the patient who lies there, as admissions say it
+    by: str = ""  # the user or message type that made the assignment
+    in_bed: str = ""  # ID of the patient in the bed, according to ADT messages
 
 
 class DeviceList(msgspec.Struct, frozen=True):
-    """All of them."""
+    """All bedside devices."""
 
     devices: tuple[DeviceView, ...]
 
 
 class PatientRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """What somebody at the bed says."""
+    """A request to assign a device to a patient, or to release it."""
 
     action: Literal["confirm", "release"]
     device: str
-    number: str = ""  # empty: of the patient who lies in the bed
+    number: str = ""  # patient ID; if empty, the patient in the device's bed
     authority: str = ""
-    at_ns: int  # since when
+    at_ns: int  # when the change takes effect
     by: str
 
 
 class PatientSource(Protocol):
-    """The assignments of devices to patients. Both methods write to the audit first, and raise `Refused`."""
+    """The assignments of devices to patients.
+
+    Both methods write to the audit log first, and may raise `Refused`.
+    """
 
     async def look(self, *, by: str) -> DeviceList:
-        """Return the list."""
+        """Return the devices and their patients."""
         ...
 
     async def execute(self, request: PatientRequest) -> DeviceList:
-        """Change an assignment, and return the list."""
+        """Change an assignment, and return the updated device list."""
         ...
 
 
 class _DocumentService(Protocol):
-    """The service `documents`."""
+    """The part of the `documents` service that these routes use."""
 
     def patient_source(self) -> PatientSource | None: ...
 
 
 def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
-    """Return the routes."""
+    """Return the `/v1/patients` routes."""
 
     def source(request: Request) -> PatientSource:
         service = ports.service(_DocumentService)
@@ -95,34 +98,34 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     async def change(request: Request) -> Answer:
         patients = source(request)
         with bad_request():
-            wanted = request_of(request.query, ports.clock.wall_ns(), who=request.caller.name)
-        return answer(await patients.execute(wanted))
+            patient_request = request_of(request.query, ports.clock.wall_ns(), who=request.caller.name)
+        return answer(await patients.execute(patient_request))
 
     def explain(request: Request) -> Refused:
         source(request)
         if request.path == PATH and request.listener is not Listener.SOCKET:
             return Refused(
-                403, "patients are known only to who comes by the socket `control` in the state directory"
+                403, "patient data is only available through the `control` socket in the state directory"
             )
         return explain_list(request, PATH)
 
     route = partial(Route, path="/patients", role=Role.OPERATOR, served=Listener.SOCKET, gives=DeviceList)
     return (
-        route(method="GET", handle=show, summary="Which device measures which patient."),
-        route(method="PUT", handle=change, summary="Confirm or release the patient of a device."),
+        route(method="GET", handle=show, summary="List bedside devices and their patients."),
+        route(method="PUT", handle=change, summary="Assign a device to a patient, or release it."),
         Fallback(PATH, explain),
     )
 
 
 def request_of(query: str, now_ns: int, *, who: str) -> PatientRequest:
-    """Raises ValueError, for people."""
-    found = parse_qs(query, keep_blank_values=True, max_num_fields=len(_KEYS))
-    for key, texts in found.items():
+    """Parse the query string of a change by user `who`. Raises `ValueError` with a user-facing message."""
+    parsed = parse_qs(query, keep_blank_values=True, max_num_fields=len(_KEYS))
+    for key, texts in parsed.items():
         if key not in _KEYS or len(texts) > 1:
             raise ValueError(
-                f"found {key} {len(texts)} times, expected each of {', '.join(_KEYS)} once at most"
+                f"found {key} {len(texts)} times, expected each of {', '.join(_KEYS)} at most once"
             )
-    fields = {key: texts[0].strip() for key, texts in found.items()}
+    fields = {key: texts[0].strip() for key, texts in parsed.items()}
     action = fields.get("do", "")
     if action not in ACTIONS:
         raise ValueError(f"do: found {action!r}, expected {' or '.join(ACTIONS)}")
@@ -130,7 +133,7 @@ def request_of(query: str, now_ns: int, *, who: str) -> PatientRequest:
         raise ValueError("device: found none, expected the name of a device")
     at_ns = moment_ns(fields["at"], now_ns) if fields.get("at") else now_ns
     if at_ns > now_ns:
-        raise ValueError("at: found a time to come, expected one that has passed")
+        raise ValueError("at: found a time in the future, expected one in the past")
     claimed = fields.get("by", "")
     return PatientRequest(
         action="confirm" if action == "confirm" else "release",

@@ -1,4 +1,7 @@
-"""Who had which device when. Pure: times come in as arguments."""
+"""The history of which patient each device was assigned to.
+
+No I/O or clock: times are passed as arguments.
+"""
 
 from __future__ import annotations
 
@@ -9,136 +12,155 @@ import msgspec
 
 from gateway.core.patients import Patient
 
-KEEP_NS: Final = (
-    30 * 86_400 * 1_000_000_000
-)  # for values that come late, and for messages that are sent again
+KEEP_NS: Final = 30 * 86_400 * 1_000_000_000  # history kept for late values and resent messages
 PER_DEVICE_MAX: Final = 1000
 
 
 class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One patient at one device, in [from_ns, to_ns)."""
+    """The assignment of a device to a patient during [from_ns, to_ns)."""
 
     device: str
     patient: Patient
     from_ns: int
-    to_ns: int | None = None  # None: still
-    by: str  # who said so: a person, or the type of a message
+    to_ns: int | None = None  # None while it is current
+    by: str  # the user or message type that made the assignment
 
 
 class Assignments:
-    """Of all devices. Lists are replaced, never changed: other threads read them."""
+    """The assignments of all devices.
 
-    def __init__(self, known: Iterable[Assignment] = ()) -> None:
+    Lists are replaced rather than mutated, because other threads read them.
+    """
+
+    def __init__(self, saved: Iterable[Assignment] = ()) -> None:
         self._by_device: dict[str, tuple[Assignment, ...]] = {}
-        for one in known:
-            self._by_device[one.device] = (*self._by_device.get(one.device, ()), one)
+        for assignment in saved:
+            self._by_device[assignment.device] = (*self._by_device.get(assignment.device, ()), assignment)
 
     def all(self) -> tuple[Assignment, ...]:
-        """To be kept."""
-        return tuple(one for several in self._by_device.values() for one in several)
+        """Return all assignments, for saving."""
+        return tuple(assignment for history in self._by_device.values() for assignment in history)
 
     def restore(self, earlier: Iterable[Assignment]) -> None:
         """Roll back to an earlier result of `all`."""
-        self._by_device = Assignments(earlier)._by_device  # noqa: SLF001 - of the same class
+        self._by_device = Assignments(earlier)._by_device  # noqa: SLF001 - same class
 
     def current(self, device: str) -> Assignment | None:
-        """The one that has not ended."""
+        """Return a device's current assignment, or None."""
         last = next(reversed(self._by_device.get(device, ())), None)
         return last if last is not None and last.to_ns is None else None
 
     def patient_of(self, device: str, time_ns: int) -> Patient | None:
-        """As `AssignedPatients.patient_of`."""
-        for one in reversed(self._by_device.get(device, ())):
-            if one.from_ns <= time_ns and (one.to_ns is None or time_ns < one.to_ns):
-                return one.patient
+        """Return the patient that a device was assigned to at a given time.
+
+        See `AssignedPatients.patient_of`.
+        """
+        for assignment in reversed(self._by_device.get(device, ())):
+            if assignment.from_ns <= time_ns and (assignment.to_ns is None or time_ns < assignment.to_ns):
+                return assignment.patient
         return None
 
     def begin(self, device: str, patient: Patient, from_ns: int, *, by: str) -> None:
-        """From then on it measures this patient. What was said for later times holds no more."""
+        """Assign a device to a patient from `from_ns` on, replacing any later assignments."""
         self.end(device, from_ns)
         before = self._by_device.get(device, ())
-        made = Assignment(device=device, patient=patient, from_ns=from_ns, by=by)
-        kept = [one for one in before if one.to_ns is None or one.to_ns > from_ns - KEEP_NS]
-        self._by_device[device] = (*kept[-PER_DEVICE_MAX + 1 :], made)
+        new = Assignment(device=device, patient=patient, from_ns=from_ns, by=by)
+        retained = [
+            assignment
+            for assignment in before
+            if assignment.to_ns is None or assignment.to_ns > from_ns - KEEP_NS
+        ]
+        self._by_device[device] = (*retained[-PER_DEVICE_MAX + 1 :], new)
 
     def end(self, device: str, at_ns: int) -> bool:
-        """From then on it measures nobody; whether it measured somebody."""
+        """Unassign a device from `at_ns` on, and return whether that changed anything."""
         before = self._by_device.get(device, ())
         cut = [
-            one if one.to_ns is not None and one.to_ns <= at_ns else msgspec.structs.replace(one, to_ns=at_ns)
-            for one in before
-            if one.from_ns < at_ns
+            assignment
+            if assignment.to_ns is not None and assignment.to_ns <= at_ns
+            else msgspec.structs.replace(assignment, to_ns=at_ns)
+            for assignment in before
+            if assignment.from_ns < at_ns
         ]
         self._by_device[device] = tuple(cut)
         return tuple(cut) != before
 
     def devices_of(self, patient: Patient) -> list[str]:
-        """Which measure the patient now.
+        """Return the devices that are currently assigned to a patient.
 
-        Somebody at the bed may have named the number alone: whoever has it may be meant then.
+        An assignment that was entered without an authority matches every patient with that ID.
         """
 
-        def is_meant(one: Patient) -> bool:
-            return one.is_same(patient) or (one.number == patient.number and not one.authority)
+        def is_meant(assigned: Patient) -> bool:
+            return assigned.is_same(patient) or (assigned.number == patient.number and not assigned.authority)
 
         return [
             device
             for device in self._by_device
-            if (one := self.current(device)) is not None and is_meant(one.patient)
+            if (assignment := self.current(device)) is not None and is_meant(assignment.patient)
         ]
 
     def end_patient(self, patient: Patient, at_ns: int) -> list[str]:
-        """The patient has left: the devices that are free now."""
+        """End all assignments of a patient who has left, and return the released devices."""
         devices = self.devices_of(patient)
         for device in devices:
             self.end(device, at_ns)
         return devices
 
     def resume(self, device: str, patient: Patient) -> None:
-        """That it was taken from this patient was a mistake: as if it had never happened."""
-        several = self._by_device.get(device, ())
-        if several and several[-1].patient.is_same(patient):
-            self._by_device[device] = (*several[:-1], msgspec.structs.replace(several[-1], to_ns=None))
+        """Reopen a device's last assignment if it was to this patient, because it was ended by mistake."""
+        history = self._by_device.get(device, ())
+        if history and history[-1].patient.is_same(patient):
+            self._by_device[device] = (*history[:-1], msgspec.structs.replace(history[-1], to_ns=None))
 
     def rename(self, old: Patient, new: Patient) -> None:
-        """Two numbers are one patient, or its data are other ones now."""
+        """Replace a patient in all assignments, after a merge of two IDs or a change of the
+        patient's data.
+        """
         self._by_device = {
             device: tuple(
-                msgspec.structs.replace(one, patient=new) if one.patient.is_same(old) else one
-                for one in several
+                msgspec.structs.replace(assignment, patient=new)
+                if assignment.patient.is_same(old)
+                else assignment
+                for assignment in history
             )
-            for device, several in self._by_device.items()
+            for device, history in self._by_device.items()
         }
 
 
 class Beds(msgspec.Struct):
-    """Who lies where, as admissions say it: location → patient."""
+    """Bed occupancy according to ADT messages: location → patient."""
 
     patients: dict[str, Patient] = {}
 
     def where(self, patient: Patient) -> str | None:
-        """The location of a patient."""
-        return next((place for place, one in self.patients.items() if one.is_same(patient)), None)
+        """Return a patient's location, or None."""
+        return next(
+            (location for location, occupant in self.patients.items() if occupant.is_same(patient)), None
+        )
 
     def leave(self, patient: Patient) -> str | None:
-        """The patient is there no more; where it was."""
-        place = self.where(patient)
-        if place is not None:
-            del self.patients[place]
-        return place
+        """Remove a patient from their bed, and return its location or None."""
+        location = self.where(patient)
+        if location is not None:
+            del self.patients[location]
+        return location
 
 
-def devices_at(place: str, beds: Mapping[str, tuple[str, ...]]) -> tuple[str, ...]:
-    """The devices of a bed. `ICU^3^A` also stands for `ICU^3^A^CLINIC`, which says more."""
-    parts = place.split("^")
+def devices_at(location: str, beds: Mapping[str, tuple[str, ...]]) -> tuple[str, ...]:
+    """Return the devices at a location. The bed `ICU^3^A` also matches the more specific `ICU^3^A^CLINIC`."""
+    parts = location.split("^")
     while parts:
-        found = beds.get("^".join(parts))
-        if found is not None:
-            return found
+        devices = beds.get("^".join(parts))
+        if devices is not None:
+            return devices
         parts.pop()
     return ()
 
 
-def may_be_one(bed: str, place: str) -> bool:
-    """Whether a message can mean this bed: it may say more of it, or only the room."""
-    return f"{place}^".startswith(f"{bed}^") or f"{bed}^".startswith(f"{place}^")
+def may_be_one(bed: str, location: str) -> bool:
+    """Return whether a location in a message can refer to this bed.
+
+    It may be more specific, or name only the room.
+    """
+    return f"{location}^".startswith(f"{bed}^") or f"{bed}^".startswith(f"{location}^")

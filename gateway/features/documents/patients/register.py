@@ -1,4 +1,7 @@
-"""Patients, beds and devices of a running gateway: on disk before anybody is told that something holds."""
+"""The patients, beds and device assignments of a running gateway.
+
+A change is on disk before it is acknowledged.
+"""
 
 from __future__ import annotations
 
@@ -25,14 +28,14 @@ from gateway.features.documents.patients.assignments import (
 
 
 class SavedPatients(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What is on disk."""
+    """The content of the patients file."""
 
     beds: dict[str, Patient] = {}
     assignments: tuple[Assignment, ...] = ()
 
 
 class PatientRegister:
-    """Implements `AssignedPatients`."""
+    """Tracks bed occupancy and device assignments, and saves them. Implements `AssignedPatients`."""
 
     def __init__(
         self,
@@ -44,7 +47,7 @@ class PatientRegister:
         clock: Clock,
         run_in_thread: RunInThread,
     ) -> None:
-        """`kind`: who reads messages about admissions. Blocks; raises `StorageError`."""
+        """Load the saved state. `kind` parses admission messages. Blocks, and raises `StorageError`."""
         self.section = section
         self._kind: Final = kind
         self._file: Final = WholeFile(filesystem, state / PATIENTS)
@@ -55,22 +58,32 @@ class PatientRegister:
         self.assignments: Final = Assignments(saved.assignments)
 
     def patient_of(self, device: str, time_ns: int) -> Patient | None:
-        """As `AssignedPatients.patient_of`."""
+        """Return the patient that a device was assigned to at a given time.
+
+        See `AssignedPatients.patient_of`.
+        """
         return self.assignments.patient_of(device, time_ns)
 
     def bed_of(self, device: str) -> str:
-        """Where the device stands, as the configuration says it; empty where it says nothing."""
+        """Return a device's configured bed, or an empty string if it has none."""
         return next((bed for bed, devices in self.section.beds.items() if device in devices), "")
 
     def patient_in(self, bed: str) -> Patient | None:
-        """Who lies there, as admissions say it."""
+        """Return the patient in a bed according to ADT messages, or None."""
         return next(
-            (one for place, one in self.beds.patients.items() if place == bed or place.startswith(f"{bed}^")),
+            (
+                patient
+                for location, patient in self.beds.patients.items()
+                if location == bed or location.startswith(f"{bed}^")
+            ),
             None,
         )
 
     async def take(self, data: bytes) -> None:
-        """An ADT message. On disk when this returns. Raises ValueError for people, and `StorageError`."""
+        """Apply an ADT message. The result is on disk when this returns.
+
+        Raises `ValueError` with a user-facing message, or `StorageError`.
+        """
         admissions = self._kind.admissions(data)
         if not admissions:
             return
@@ -79,25 +92,26 @@ class PatientRegister:
             for admission in admissions:
                 self._follow(admission)
             body = self._encoded()
-        except Exception:  # the message will be set aside, so no part of it may take effect
+        except Exception:  # the message will be dead-lettered, so no part of it may take effect
             self.beds.patients = beds
             self.assignments.restore(assignments)
             raise
         await self._run_in_thread(lambda: self._file.write(body))
 
     async def save(self) -> None:
-        """Raises `StorageError`."""
+        """Write the beds and assignments to disk. Raises `StorageError`."""
         body = self._encoded()
         await self._run_in_thread(lambda: self._file.write(body))
 
     def _encoded(self) -> bytes:
         return msgspec.json.encode(SavedPatients(self.beds.patients, self.assignments.all()))
 
-    # What admissions say
+    # Applying admission events
 
     def _follow(self, admission: Admission) -> None:
         patient, now_ns = admission.patient, self._clock.wall_ns()
-        at_ns = now_ns if admission.at_ns is None else min(admission.at_ns, now_ns)  # their clock may be fast
+        # the sender's clock may be fast
+        at_ns = now_ns if admission.at_ns is None else min(admission.at_ns, now_ns)
         if admission.event is Event.LEAVES:
             self.beds.leave(patient)
             self.assignments.end_patient(patient, at_ns)
@@ -109,18 +123,18 @@ class PatientRegister:
             self._arrive(admission, at_ns)
 
     def _arrive(self, admission: Admission, at_ns: int) -> None:
-        patient, place = admission.patient, admission.place
-        if (before := self.beds.leave(patient)) is not None and before != place:
+        patient, location = admission.patient, admission.place
+        if (before := self.beds.leave(patient)) is not None and before != location:
             for device in devices_at(before, self.section.beds):
                 self._free(device, patient, at_ns)
         if admission.event is Event.MOVES:
-            self._leave_others(patient, place, at_ns)
-        self.beds.patients[place] = patient
-        for device in devices_at(place, self.section.beds):
+            self._leave_others(patient, location, at_ns)
+        self.beds.patients[location] = patient
+        for device in devices_at(location, self.section.beds):
             current = self.assignments.current(device)
             if current is not None and current.patient.is_same(patient):
                 continue
-            if current is not None:  # somebody else lies there now
+            if current is not None:  # the bed has a different patient now
                 self.assignments.end(device, at_ns)
             if admission.event is Event.RETURNS:
                 self.assignments.resume(device, patient)
@@ -132,15 +146,20 @@ class PatientRegister:
         if current is not None and current.patient.is_same(patient):
             self.assignments.end(device, at_ns)
 
-    def _leave_others(self, patient: Patient, place: str, at_ns: int) -> None:
-        """People may have confirmed a device at a bed where no message had put the patient."""
+    def _leave_others(self, patient: Patient, location: str, at_ns: int) -> None:
+        """End a moved patient's assignments at other beds.
+
+        A user may have confirmed a device at a bed where no message had placed the patient.
+        """
         for device in self.assignments.devices_of(patient):
             current = self.assignments.current(device)
-            is_older = current is not None and current.from_ns < at_ns  # else they know better
-            if is_older and not may_be_one(self.bed_of(device), place):
+            is_older = current is not None and current.from_ns < at_ns  # a newer assignment takes precedence
+            if is_older and not may_be_one(self.bed_of(device), location):
                 self.assignments.end(device, at_ns)
 
     def _rename(self, old: Patient, new: Patient) -> None:
         self.assignments.rename(old, new)
         patients: Mapping[str, Patient] = self.beds.patients
-        self.beds.patients = {place: new if one.is_same(old) else one for place, one in patients.items()}
+        self.beds.patients = {
+            location: new if patient.is_same(old) else patient for location, patient in patients.items()
+        }

@@ -1,4 +1,6 @@
-"""Patients as a part of the service `documents`: by configuration, ADT messages and people at the bed."""
+"""Patient tracking in the `documents` service, driven by the configuration, ADT messages and
+bedside staff.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,7 @@ from gateway.features.documents.patients.register import PatientRegister
 
 
 class PatientLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Who looked at patients, or said whose values a device measures: a line in `audit/patients-*`."""
+    """An audit record in `audit/patients-*`: a user listed the patients or changed a device assignment."""
 
     time: str
     by: str
@@ -33,7 +35,10 @@ class PatientLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 class AssignedDevices:
-    """For the event loop. Without the section there is no register."""
+    """Manages the patient register and its audit log, on the event loop.
+
+    `register` is None if there is no `patients` section.
+    """
 
     def __init__(
         self,
@@ -53,7 +58,7 @@ class AssignedDevices:
         self._audit: Series | None = None
 
     async def use(self, section: PatientsSection | None) -> None:
-        """From now on. Raises `StorageError`."""
+        """Apply a `patients` section, opening the register if necessary. Raises `StorageError`."""
         if section is None:
             self.register = None
         elif self.register is not None:
@@ -65,7 +70,7 @@ class AssignedDevices:
         audit = Series(self._filesystem, self._state / "audit", "patients")
         audit.open()
         self._audit = audit
-        kinds = (one for one in self._types.values() if isinstance(one, TellsAdmissions))
+        kinds = (kind for kind in self._types.values() if isinstance(kind, TellsAdmissions))
         self.register = PatientRegister(
             section,
             next(kinds),
@@ -76,26 +81,26 @@ class AssignedDevices:
         )
 
     def close(self) -> None:
-        """Give the audit file back."""
+        """Close the audit file and drop the register."""
         if self._audit is not None:
             self._audit.close()
             self._audit = None
         self.register = None
 
     async def take(self, data: bytes) -> None:
-        """As `PatientRegister.take`."""
+        """Apply an ADT message. See `PatientRegister.take`."""
         if self.register is None:
-            raise StorageError("nobody knows of patients now")
+            raise StorageError("patient tracking is not active")
         await self.register.take(data)
 
-    # For people
+    # User requests
 
     async def look(self, *, by: str) -> DeviceList:
-        """As `PatientSource.look`."""
+        """Audit the access and return the devices with their patients. See `PatientSource.look`."""
         try:
             await self._write(PatientLine(time=self._now(), by=by, did="look"))
         except StorageError as error:
-            raise Refused(503, f"nobody may look while the audit cannot be written: {error}") from None
+            raise Refused(503, f"access denied because the audit log cannot be written: {error}") from None
         return self._listed()
 
     def _listed(self) -> DeviceList:
@@ -104,7 +109,7 @@ class AssignedDevices:
             return DeviceList(())
         views = []
         for bed, devices in register.section.beds.items():
-            lying = register.patient_in(bed)
+            occupant = register.patient_in(bed)
             for device in devices:
                 current = register.assignments.current(device)
                 views.append(
@@ -115,17 +120,17 @@ class AssignedDevices:
                         authority="" if current is None else current.patient.authority,
                         since="" if current is None else rfc3339(current.from_ns),
                         by="" if current is None else current.by,
-                        in_bed="" if lying is None else lying.number,
+                        in_bed="" if occupant is None else occupant.number,
                     )
                 )
         return DeviceList(tuple(views))
 
     async def execute(self, request: PatientRequest) -> DeviceList:
-        """As `PatientSource.execute`."""
+        """Audit and apply a change of assignment. See `PatientSource.execute`."""
         register = self.register
         try:
             if register is None:
-                raise ValueError("this gateway knows of no patients")
+                raise ValueError("patients are not configured on this gateway")
             patient = self._patient(register, request)
             since = rfc3339(request.at_ns)
             line = PatientLine(
@@ -145,29 +150,34 @@ class AssignedDevices:
 
     @staticmethod
     def _patient(register: PatientRegister, request: PatientRequest) -> Patient | None:
-        """Whom the device measures from then on. Raises ValueError, for people."""
+        """Return the patient that a request assigns, or None for a release.
+
+        Raises `ValueError` with a user-facing message.
+        """
         bed = register.bed_of(request.device)
         if not bed:
-            raise ValueError(f"{request.device} stands at no bed: see `beds` in the configuration")
+            raise ValueError(f"{request.device} is not assigned to a bed: see `beds` in the configuration")
         if request.action == "release":
             return None
-        lying = register.patient_in(bed)
+        occupant = register.patient_in(bed)
         if not request.number:
-            if lying is None:
-                raise ValueError(f"no admission says who lies in {bed}: name the number of the patient")
-            return lying
+            if occupant is None:
+                raise ValueError(f"no patient is admitted to {bed}: specify the patient's number")
+            return occupant
         if (
-            lying is not None
-            and request.number == lying.number
-            and request.authority in {"", lying.authority}
+            occupant is not None
+            and request.number == occupant.number
+            and request.authority in {"", occupant.authority}
         ):
-            return lying
-        known = [one for one in register.beds.patients.values() if one.number == request.number]
+            return occupant
+        candidates = [
+            patient for patient in register.beds.patients.values() if patient.number == request.number
+        ]
         if request.authority:
-            known = [one for one in known if one.authority == request.authority]
-        if len(known) > 1:
-            raise ValueError("several patients have this number: name the authority that gave it, too")
-        return known[0] if known else Patient(number=request.number, authority=request.authority)
+            candidates = [patient for patient in candidates if patient.authority == request.authority]
+        if len(candidates) > 1:
+            raise ValueError("several patients have this number: also specify the assigning authority")
+        return candidates[0] if candidates else Patient(number=request.number, authority=request.authority)
 
     async def _write(self, line: PatientLine) -> None:
         audit = self._audit
