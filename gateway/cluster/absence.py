@@ -1,4 +1,7 @@
-"""Describes which members of a cluster are away. A change or an update must not add to them."""
+"""Describes which members of a cluster are offline.
+
+A configuration change or an update must not take another one offline.
+"""
 
 from __future__ import annotations
 
@@ -29,8 +32,8 @@ class Membership(Protocol):
 
 
 def describe_absence(cluster: Membership) -> str:
-    """Return a sentence, or an empty string if all members take part."""
+    """Return a sentence that names the absent members, or an empty string if all members participate."""
     if cluster.state == "stopped":
-        return f"the gateway takes no part in the cluster {cluster.name}: {cluster.reason}"
+        return f"the gateway is not participating in cluster {cluster.name}: {cluster.reason}"
     away = [str(peer.number) for peer in cluster.members if not peer.is_connected and peer.role != "outside"]
-    return f"members of the cluster {cluster.name} are away: {', '.join(away)}" if away else ""
+    return f"members of cluster {cluster.name} are offline: {', '.join(away)}" if away else ""

@@ -1,7 +1,7 @@
-"""Whether this member may take part: before it does, it hears what the others remember of it.
+"""Decides whether this member may participate, from what the other members have recorded about it.
 
-A member that has forgotten what it promised does not always know. The others do: each of them tells it with
-its first word what it saw of it last.
+A member cannot always detect that it has lost acknowledged state. The others can: in its handshake, each one
+reports what it last saw of this member.
 """
 
 from __future__ import annotations
@@ -18,51 +18,60 @@ from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.memory_check import MemoryLost
 from gateway.cluster.wire.origins import is_foreign_refusal
 
-NEW_S: Final = 10.0  # that a member waits for others before it takes part for the first time
-BACK_S: Final = 1.0  # … and after a start: it knows itself what it promised, as far as can be seen here
-OBJECTION_S: Final = 5.0  # longer, for the greeting of a member that has refused this one as forgetful
-FORGOTTEN: Final = "has forgotten what it promised"  # in such a refusal
+NEW_S: Final = 10.0  # time to wait for the other members before participating for the first time
+BACK_S: Final = 1.0  # time to wait after a restart, when the local state appears to be intact
+# additional time to wait for the handshake of a member that has rejected this one for lost state
+OBJECTION_S: Final = 5.0
+FORGOTTEN: Final = "has forgotten what it promised"  # other members search rejection reasons for this text
 
 
 class Advice(msgspec.Struct, frozen=True):
-    """What people are to do where a member takes no part any more."""
+    """Instructions for the operator of a member that can no longer participate, by cause."""
 
-    forgotten: str = ""  # what it promised
-    removed: str = ""  # from the cluster
+    forgotten: str = ""  # the member has lost acknowledged state
+    removed: str = ""  # the member was removed from the cluster
     replaced: str = ""  # the others have formed a new cluster from a snapshot
 
 
 class Admission:
-    """`wait` at a start; `reminded` whenever another member says what it remembers."""
+    """The admission check of this member.
+
+    Call `wait` at startup, and `reminded` whenever another member reports on this one.
+    """
 
     def __init__(self, voters: Callable[[], AbstractSet[NodeId]], node: NodeId, *, is_doubting: bool) -> None:
-        """`voters`: those whose word counts. `is_doubting`: a third of them may lie."""
+        """`voters` returns the members whose reports count. With `is_doubting`, a third of them may lie."""
         self._voters: Final = voters
-        self._greeted: Final = {node}  # who remembers nothing that we do not
+        self._greeted: Final = {node}  # members whose records are consistent with this member's state
         self._is_doubting: Final = is_doubting
-        self._reminders: Final[dict[NodeId, str]] = {}  # what others say that we have forgotten
+        self._reminders: Final[dict[NodeId, str]] = {}  # the state that each member reports this one has lost
         self._news: Final = asyncio.Event()
-        self._foreign: AbstractSet[NodeId] = frozenset()  # members of another cluster
-        self._objecting: AbstractSet[NodeId] = frozenset()  # members that refuse this one as forgetful
+        self._foreign: AbstractSet[NodeId] = frozenset()  # members that belong to another cluster
+        self._objecting: AbstractSet[NodeId] = frozenset()  # members that reject this one for lost state
         self._is_in = self._is_over = False
-        self.awaited: tuple[NodeId, ...] = ()  # whom `wait` waits for
+        self.awaited: tuple[NodeId, ...] = ()  # the members that `wait` is waiting for
 
-    def notice(self, refusals: Mapping[NodeId, str]) -> None:
-        """Take note that a member has answered. `refusals` are those of all members that refuse this one."""
-        self._foreign = {node for node, refusal in refusals.items() if is_foreign_refusal(refusal)}
-        self._objecting = {node for node, refusal in refusals.items() if FORGOTTEN in refusal}
+    def notice(self, rejections: Mapping[NodeId, str]) -> None:
+        """Record that a member has responded.
+
+        `rejections` has the reason of every member that rejects this one.
+        """
+        self._foreign = {node for node, reason in rejections.items() if is_foreign_refusal(reason)}
+        self._objecting = {node for node, reason in rejections.items() if FORGOTTEN in reason}
         self._news.set()
 
     def end(self) -> None:
-        """Nobody needs to wait any more."""
+        """Make `wait` return without waiting for further members."""
         self._is_over = True
         self._news.set()
 
     def reminded(self, by: NodeId, reason: str) -> None:
-        """What another member says that we have forgotten; empty: nothing.
+        """Record another member's report of state that this member has lost.
 
-        Raises `MemoryLost` where we must not take part. Once in, one member alone does not end that: it may
-        be the one that was left over from an earlier cluster.
+        `reason` is empty if there is none.
+
+        Raises `MemoryLost` if this member must not participate. Once it is admitted, one report alone is not
+        enough, because the reporting member may be left over from an earlier cluster.
         """
         if not reason:
             self._reminders.pop(by, None)
@@ -76,7 +85,7 @@ class Admission:
         if count > lies_max and (not self._is_in or len(voters) - count < quorum):
             names = ", ".join(map(str, sorted(self._reminders)))
             raise MemoryLost(
-                f"this member has forgotten what it promised, as member {names} remembers: {reason}"
+                f"this member has forgotten what it promised, according to member {names}: {reason}"
             )
 
     def _lies_max(self) -> int:
@@ -85,9 +94,9 @@ class Admission:
     async def wait(
         self, connected: Callable[[], AbstractSet[NodeId]], *, patience_s: float, needs_all: bool
     ) -> None:
-        """Until all other voters greeted us, or took our greeting: `connected`. At most for so long.
+        """Wait up to `patience_s` until every other voter has sent a handshake or is in `connected`.
 
-        `needs_all`: for as long as it takes, only liars are not needed.
+        With `needs_all`, wait indefinitely for all voters except as many as may lie.
         """
         with suppress(TimeoutError):
             async with asyncio.timeout(patience_s):

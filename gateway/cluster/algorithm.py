@@ -1,4 +1,4 @@
-"""The shape of an algorithm that a group can decide by. Each is in `gateway.cluster.algorithms`."""
+"""The interface of a consensus algorithm. The implementations are in `gateway.cluster.algorithms`."""
 
 from __future__ import annotations
 
@@ -9,47 +9,47 @@ from gateway.cluster.consensus.strategy import Members, NodeId, Record, Snapshot
 
 
 class Fold(Protocol):
-    """What a member finds of a group when it starts."""
+    """Rebuilds a group's state from the log and the snapshot when a member starts."""
 
     def add(self, record: Record) -> None:
-        """One record of the log, oldest first."""
+        """Apply one log record. Records are added oldest first."""
         ...
 
     def settle(self, snapshot: Snapshot) -> None:
-        """The newest durable snapshot, after the last record."""
+        """Apply the newest durable snapshot. Called after the last record."""
         ...
 
 
 class Algorithm(Protocol):
-    """How to begin, and what travels."""
+    """A consensus algorithm: how to start it and how to encode its messages."""
 
     name: str
 
     @property
     def keys(self) -> Keys | None:
-        """Of this member, where members do not trust each other."""
+        """This member's keys, or None if the members trust each other."""
         ...
 
     def fold(self, members: Members) -> Fold:
-        """For a member that starts; `members`: those that the group began with."""
+        """Return a `Fold` for a starting member. `members` is the group's initial membership."""
         ...
 
     def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> Strategy:
-        """Take part again."""
+        """Create the strategy that resumes from the state in `fold`."""
         ...
 
     def quarantine(self, promise: Record | None) -> Record | None:
-        """What a member that lost a part of its log starts with: it must not vote until the log is whole.
+        """Return the initial state record for a member that lost part of its log.
 
-        `promise`: its newest `Kind.STATE`, None where that is lost too. None where it cannot take part any
-        more.
+        Such a member must not vote until its log is complete. `promise` is its newest `Kind.STATE` record, or
+        None if that is lost too. Returns None if the member can no longer participate.
         """
         ...
 
     def encode(self, message: Any, /) -> bytes:
-        """A message as it travels."""
+        """Encode a message for transmission."""
         ...
 
     def decode(self, data: bytes, /) -> Any:
-        """The other way. Raises one of `DECODE_ERRORS`."""
+        """Decode a message. Raises one of `DECODE_ERRORS`."""
         ...

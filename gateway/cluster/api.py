@@ -1,9 +1,9 @@
-"""`/v1/cluster`: who takes part and who leads; over the socket of the state also the store, and changes.
+"""`/v1/cluster`: the members and the leader and, on the control socket, the store and its changes.
 
-`GET` shows the cluster, `GET …/keys/KEY` a key, `GET …/keys?prefix=…` all that begin so. `PUT
-…/keys/KEY?value=…` and `DELETE …/keys/KEY` change one. `GET …/changes?prefix=…&after=REVISION` waits for what
-changes next. `PUT …?do=transfer&member=2` hands the lead over, `do=remove&member=3` takes a member out,
-`do=snapshot` writes one.
+`GET` returns the cluster status, `GET …/keys/KEY` one key, and `GET …/keys?prefix=…` all keys with a prefix.
+`PUT …/keys/KEY?value=…` and `DELETE …/keys/KEY` change a key. `GET …/changes?prefix=…&after=REVISION` waits
+for the next changes. `PUT …?do=transfer&member=2` transfers leadership, `do=remove&member=3` removes a
+member, and `do=snapshot` writes a snapshot.
 """
 
 from __future__ import annotations
@@ -37,52 +37,52 @@ if TYPE_CHECKING:  # the command line imports this module
 PATH: Final = "/v1/cluster"
 KEYS: Final = f"{PATH}/keys/"
 CHANGES: Final = f"{PATH}/changes"
-FILES: Final = f"{PATH}/files/"  # see `cluster_files`
+FILES: Final = f"{PATH}/files/"  # see `gateway.cluster.file_api`
 ClusterAction: TypeAlias = Literal["get", "list", "put", "delete", "transfer", "remove", "snapshot"]
 
 
 class KeyView(msgspec.Struct, frozen=True, kw_only=True):
-    """A key. Bytes that are no UTF-8 are shown escaped."""
+    """A key and its value. Bytes that are not valid UTF-8 are escaped."""
 
     key: str
-    value: str | None = None  # null: there is no such key
+    value: str | None = None  # null if the key does not exist
     revision: int = 0
-    member: int = 0  # who answered
-    age_s: float = 0.0  # for how long nobody could say whether this still holds
+    member: int = 0  # the member that responded
+    age_s: float = 0.0  # time since the value was last confirmed to be current
 
 
 class KeysView(msgspec.Struct, frozen=True, kw_only=True):
-    """Keys that begin alike, in order, at one revision of the store."""
+    """The keys with a common prefix, in order, at one revision of the store."""
 
     revision: int
     keys: tuple[KeyView, ...]
-    is_all: bool  # whether there are no more than fit an answer
+    is_all: bool  # false if there are more keys than fit in one response
 
 
 class Applied(msgspec.Struct, frozen=True, kw_only=True):
-    """What became of a change."""
+    """The result of a change."""
 
     done: str
     revision: int = 0
 
 
 class ChangeView(msgspec.Struct, frozen=True, kw_only=True):
-    """What a key held from a revision on."""
+    """The value of a key from a revision onwards."""
 
     revision: int
     key: str
-    value: str | None  # null: it was removed
+    value: str | None  # null if the key was deleted
 
 
 class ChangesView(msgspec.Struct, frozen=True, kw_only=True):
-    """All that changed up to a revision: ask again for what comes after it."""
+    """All changes up to a revision. Request again with this revision to get later changes."""
 
     revision: int
     changes: tuple[ChangeView, ...] = ()
 
 
 class Interest(msgspec.Struct, frozen=True, kw_only=True):
-    """Whose changes somebody wants to hear of, and after which revision: null for those from now on."""
+    """The key or prefix to watch, and the revision after which to report changes (null: from now on)."""
 
     key: str
     is_prefix: bool
@@ -90,41 +90,41 @@ class Interest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """What somebody wants of the cluster."""
+    """A request to read or change the store, or to manage the cluster."""
 
     action: ClusterAction
     key: str = ""
     value: str = ""
     member: int = 0
-    is_exact: bool = False  # the value of `get` has a character for each byte
+    is_exact: bool = False  # return the value of `get` as Latin-1, one character per byte
 
 
 def text_of(value: bytes, *, is_exact: bool = False) -> str:
-    """A value as text; see `ClusterRequest.is_exact`."""
+    """Decode a value as text. See `ClusterRequest.is_exact`."""
     return value.decode("latin-1") if is_exact else value.decode(errors="backslashreplace")
 
 
 class LargeValues(Protocol):
-    """Keeps what does not fit a value as a file."""
+    """Stores data that is too large for a value as a file."""
 
     async def keep(self, data: bytes, content_type: str) -> str:
-        """The value that stands for it, to be put at a key. Raises `GatewayError`."""
+        """Store the data and return the reference to use as a key's value. Raises `GatewayError`."""
         ...
 
     async def content(self, value: str) -> bytes | None:
-        """What a value stands for; None for an ordinary one. Raises `GatewayError`."""
+        """Return the content that a value refers to, or None for an ordinary value. Raises `GatewayError`."""
         ...
 
 
 class ClusterSource(Protocol):
-    """Who carries it out."""
+    """Executes requests for the cluster and its store."""
 
     def large_values(self) -> LargeValues | None:
-        """None where there are no files."""
+        """Return the store for large values, or None if files are not supported."""
         ...
 
     def view(self) -> ClusterView:
-        """The cluster as this member sees it."""
+        """Return the cluster's status as this member sees it."""
         ...
 
     def execute(
@@ -134,7 +134,7 @@ class ClusterSource(Protocol):
         done: Callable[[KeyView | KeysView | Applied], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """Exactly one of the callbacks is called."""
+        """Execute a request. Exactly one of the callbacks is called."""
         ...
 
     def follow(
@@ -144,7 +144,7 @@ class ClusterSource(Protocol):
         done: Callable[[ChangesView], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """As `execute`, once something changed, or after a while."""
+        """Wait for a change or the idle timeout. Exactly one of the callbacks is called."""
         ...
 
 
@@ -168,15 +168,15 @@ class ClusterServer(ClusterSource, Protocol):
         ...
 
     def file_requests(self) -> FileRequests:
-        """Return the handlers for files. Raises `Refused` if it keeps none."""
+        """Return the handlers for files. Raises `Refused` if it stores no files."""
         ...
 
 
 class ClusterBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is to be done about the cluster."""
+    """An administrative action on the cluster."""
 
     do: Literal["transfer", "remove", "snapshot"]
-    member: Annotated[int, about("Who is to lead, or to leave.")] = 0
+    member: Annotated[int, about("The member to transfer leadership to, or to remove.")] = 0
 
 
 def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
@@ -185,7 +185,9 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     def server(request: Request) -> ClusterServer:
         if request.listener is Listener.API and {"cluster", "cache"}.isdisjoint(ports.site().sections):
             raise Refused(
-                404, "this gateway is in no cluster: `cluster:` in the configuration makes it a member"
+                404,
+                "this gateway is not in a cluster: add a `cluster:` section to the configuration to make it "
+                "a member",
             )
         for service in ports.services(ClusterServer):
             if service.serves(request.path):
@@ -215,7 +217,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             path="/cluster",
             role=Role.VIEWER,
             handle=lambda request: answer(server(request).view()),
-            summary="Members of the cluster, and who leads.",
+            summary="Get the cluster's members and leader.",
             served=Listener.API | Listener.V1,
             gives=ClusterView,
         ),
@@ -224,20 +226,22 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             path="/cluster",
             role=Role.ENGINEER,
             handle=execute,
-            summary="Hand the lead over, or take a member out.",
+            summary="Transfer leadership or remove a member.",
             served=Listener.API | Listener.SOCKET,
             body=ClusterBody,
             gives=Applied,
         ),
-        store(method="GET", path="/cluster/keys", handle=execute, summary="Keys by prefix.", gives=KeysView),
-        key(method="GET", summary="One key.", gives=KeyView),
+        store(
+            method="GET", path="/cluster/keys", handle=execute, summary="List keys by prefix.", gives=KeysView
+        ),
+        key(method="GET", summary="Get a key.", gives=KeyView),
         key(method="PUT", summary="Set a key.", gives=Applied),
         key(method="DELETE", summary="Delete a key.", gives=Applied),
         store(
             method="GET",
             path="/cluster/changes",
             handle=follow,
-            summary="Wait for changes of keys.",
+            summary="Wait for changes to keys.",
             gives=ChangesView,
             is_slow=True,
         ),
@@ -262,11 +266,15 @@ def _explain(server: ClusterServer, request: Request) -> Refused:
     if request.path.startswith(FILES):
         server.file_requests()
         if not is_local:
-            return Refused(403, "files are shown and changed by the socket `control` in the state directory")
+            return Refused(
+                403, "files can only be accessed through the `control` socket in the state directory"
+            )
         return not_allowed(f"found {request.method}, expected GET or PUT", "GET, PUT")
     if not is_local:
-        return Refused(403, "the store is shown and changed by the socket `control` in the state directory")
-    with bad_request():  # the parsers know what is wrong with the method
+        return Refused(
+            403, "the store can only be accessed through the `control` socket in the state directory"
+        )
+    with bad_request():  # the parsers produce the error message for a wrong method
         if request.path == CHANGES:
             interest_of(request.method, request.query)
         request_of(request.method, request.path, request.query)
@@ -274,13 +282,15 @@ def _explain(server: ClusterServer, request: Request) -> Refused:
 
 
 def interest_of(method: str, query: str) -> Interest:
-    """Whose changes a request asks for. Raises `ValueError`, for people."""
+    """Parse a watch request. Raises `ValueError` with a message for the user."""
     fields = last_of_each(query)
     if method != "GET" or len(fields.keys() & {"key", "prefix"}) != 1 or fields.get("key") == "":
-        raise ValueError("expected GET with key=… or prefix=…, and after=REVISION for what changed already")
+        raise ValueError(
+            "expected GET with key=… or prefix=…, and optionally after=REVISION to include past changes"
+        )
     key = fields.get("key", fields.get("prefix", ""))
     if key.startswith("\0"):
-        raise ValueError("found a key of the gateway itself, expected another one")
+        raise ValueError("found a key reserved for the gateway, expected a user key")
     after = fields.get("after")
     if after is not None and not (after.isascii() and after.isdigit() and len(after) < 19):
         raise ValueError(f"after: found {after!r}, expected a revision")
@@ -292,19 +302,19 @@ def interest_of(method: str, query: str) -> Interest:
 
 
 def request_of(method: str, path: str, query: str) -> ClusterRequest:
-    """What a request asks for. Raises `ValueError`, for people."""
+    """Parse a cluster or store request. Raises `ValueError` with a message for the user."""
     fields = last_of_each(query)
     if f"{path}/" == KEYS:
         if method != "GET" or "prefix" not in fields:
             raise ValueError("expected GET with prefix=…, which may be empty")
         if fields["prefix"].startswith("\0"):
-            raise ValueError("prefix: found keys of the gateway itself, expected others")
+            raise ValueError("prefix: found keys reserved for the gateway, expected user keys")
         return ClusterRequest(action="list", key=fields["prefix"])
     if path.startswith(KEYS):
         key = unquote(path.removeprefix(KEYS))
         if not key or key.startswith("\0"):
-            found = "a key of the gateway itself" if key else "no key"
-            raise ValueError(f"found {found}, expected one behind /keys/")
+            description = "a key reserved for the gateway" if key else "no key"
+            raise ValueError(f"found {description}, expected a user key after /keys/")
         if method == "PUT" and "value" not in fields:
             raise ValueError("found no value, expected value=…")
         actions: dict[str, ClusterAction] = {"GET": "get", "PUT": "put", "DELETE": "delete"}
@@ -315,5 +325,5 @@ def request_of(method: str, path: str, query: str) -> ClusterRequest:
     if method != "PUT" or action not in {"transfer", "remove", "snapshot"}:
         raise ValueError(f"found {action!r}, expected PUT with do=transfer, remove or snapshot")
     if not member.isascii() or not member.isdigit() or (action != "snapshot") != (int(member) > 0):
-        raise ValueError(f"member: found {member!r}, expected a member's number with transfer and remove")
-    return ClusterRequest(action=action, member=int(member))  # type: ignore[arg-type]  # one of them, see above
+        raise ValueError(f"member: found {member!r}, expected a member number for transfer and remove only")
+    return ClusterRequest(action=action, member=int(member))  # type: ignore[arg-type]  # validated above

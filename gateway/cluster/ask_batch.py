@@ -1,4 +1,4 @@
-"""Lets writes wait for those of others, so that many go to a member in one frame and to the disks at once."""
+"""Batches concurrent writes, so that they reach a member in one frame and its disk in one sync."""
 
 from __future__ import annotations
 
@@ -11,16 +11,17 @@ from gateway.cluster.wire.frames import Ask
 
 
 class AskBatch:
-    """Who writes alone never waits.
+    """A batch of requests waiting to be sent. A single writer is never delayed.
 
-    While an answer is due, further writes gather: the member's disk is busy all the same. After it, they go
-    once as many are here as the last time, because those who were answered are about to write again.
+    While a response is outstanding, further writes accumulate, because the member's disk is busy anyway.
+    After the response, they are sent once the batch is as large as the previous one, because the writers that
+    just got a response are about to write again.
     """
 
     def __init__(
         self, send: Callable[[list[Ask]], None], *, wait_s: float, loop: asyncio.AbstractEventLoop
     ) -> None:
-        """`wait_s`: how long a write waits at most."""
+        """`wait_s` is the longest time that a write is delayed."""
         self._send: Final = send
         self._wait_s: Final = wait_s
         self._loop: Final = loop
@@ -28,31 +29,34 @@ class AskBatch:
         self._expected = 1
         self._timer: asyncio.TimerHandle | None = None
 
-    def add(self, ask: Ask, *, is_answer_due: bool) -> None:
-        """`is_answer_due`: to something that was sent before."""
-        self._asks.append(ask)
-        if isinstance(ask.what, Put | Delete | Transaction):
+    def add(self, request: Ask, *, is_answer_due: bool) -> None:
+        """Queue a request. `is_answer_due` is true if an earlier request still awaits its response."""
+        self._asks.append(request)
+        if isinstance(request.what, Put | Delete | Transaction):
             self.answered(is_answer_due=is_answer_due)
-        else:  # keeps no disk busy
+        else:  # other requests do not use the disk, so they are not delayed
             self.send()
 
     def answered(self, *, is_answer_due: bool) -> None:
-        """Look whether it is time. `is_answer_due`: to something else that was sent."""
+        """Send the batch if it is ready, or else start the timer.
+
+        `is_answer_due` is true if a response is outstanding.
+        """
         if not self._wait_s or (not is_answer_due and len(self._asks) >= self._expected):
             self.send()
         elif self._asks and self._timer is None:
             self._timer = self._loop.call_later(self._wait_s, self.send)
 
     def send(self) -> None:
-        """All that are here."""
+        """Send all queued requests."""
         self.cancel()
         if self._asks:
-            asks, self._asks = self._asks, []
-            self._expected = len(asks)
-            self._send(asks)
+            requests, self._asks = self._asks, []
+            self._expected = len(requests)
+            self._send(requests)
 
     def cancel(self) -> None:
-        """Nothing is sent by itself any more."""
+        """Cancel the timer that would send the batch."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

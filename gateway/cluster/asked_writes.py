@@ -1,7 +1,7 @@
-"""Writes that only the agent of a site makes, because other sites have a say in them.
+"""Writes that only the site agent may execute, because they involve other sites.
 
-Whoever wants one leaves it in the store, where the agent finds it, and finds the answer there. So it can be
-asked at any member, and a write that is under way outlasts the member that makes it.
+The writer puts a request in the store, and the agent puts the response there. So a write can be requested at
+any member, and a write in progress survives the failure of the member that executes it.
 
 A new agent cannot tell whether the store is from a backup, whose requests may have been executed since. So it
 returns the requests that it finds, and only a writer that is still waiting submits its request again.
@@ -18,52 +18,55 @@ from gateway.cluster.refusals import RefusalKind, kind_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.errors import GatewayError
 
-WRITES: Final = b"\x00sites/writes/"  # and a name that nobody else has
-WRITTEN: Final = b"\x00sites/written/"  # and the same name: the answer
-PASSED: Final = b"passed/"  # begins the names of writes that another site has passed on
-COMMANDS: Final = b"\x00sites/commands"  # is there where only the site that leads may command devices
-AGENT_WRITES: Final = "only the agent of this site writes it"  # begins what the guards of such keys say
-ANSWER_S: Final = 25.0  # that people and programs wait
+WRITES: Final = b"\x00sites/writes/"  # key prefix of requests, followed by a unique name
+WRITTEN: Final = b"\x00sites/written/"  # key prefix of responses, followed by the request's name
+PASSED: Final = b"passed/"  # name prefix of writes forwarded by another site
+COMMANDS: Final = b"\x00sites/commands"  # exists if only the leading site may send commands to devices
+# prefix of the guard text on keys that only the agent may write
+AGENT_WRITES: Final = "only the agent of this site writes it"
+ANSWER_S: Final = 25.0  # time that users and programs wait for the response
 
 
 class PassedWrite(msgspec.Struct, frozen=True, array_like=True):
-    """To which site a write goes, by which name, and since when."""
+    """A forwarded write: the destination site, the request's name there, and when it was forwarded."""
 
     site: str
     name: str
     since_ms: int
-    origin: str = ""  # of that site's changes at that time; a restore gives it another one
+    origin: str = ""  # origin of that site's changes at the time; a restore changes it
 
 
 class WriteAnswer(msgspec.Struct, frozen=True, array_like=True):
-    """What became of it, as in `Outcome`."""
+    """The agent's response to a write request, with the fields of `Outcome`."""
 
     is_done: bool = True
     count: int = 0
     error: str = ""
-    is_sure: bool = True  # whether nothing was written where there is an error
-    revision: int = 0  # 0: that of the key which holds this
-    refusal: RefusalKind = RefusalKind.TEMPORARY  # of the error
-    awaited: tuple[bytes, ...] = ()  # keys that are written here, and that no other site has confirmed yet
-    is_returned: bool = False  # by a new agent: submit it again. Older releases report the error instead
-    passed: PassedWrite | None = None  # of the returned request
+    is_sure: bool = True  # on error, whether it is certain that nothing was written
+    revision: int = 0  # 0 means the revision of the key that holds this response
+    refusal: RefusalKind = RefusalKind.TEMPORARY  # the kind of error
+    awaited: tuple[bytes, ...] = ()  # keys that are written locally but not yet confirmed by another site
+    # a new agent returned the request for resubmission; older releases report the error instead
+    is_returned: bool = False
+    passed: PassedWrite | None = None  # where the returned request was forwarded, if it was
 
     @classmethod
     def refusing(cls, error: GatewayError, prefix: str = "") -> WriteAnswer:
-        """Return the answer for a write that changed nothing. `prefix` precedes the error's text."""
+        """Return the response for a write that changed nothing. `prefix` precedes the error's text."""
         return cls(is_done=False, error=f"{prefix}{error}", refusal=kind_of(error))
 
 
 class AskedWrite(msgspec.Struct, frozen=True, array_like=True):
-    """What is wanted. It is done once."""
+    """A write request for the agent. It is executed once."""
 
     operation: Transaction
-    written: WriteAnswer | None = None  # it is done here, and waits until another site has it too
-    passed: PassedWrite | None = None  # it may be on its way to the site that leads its keys
+    # set once it is written locally and waits for another site to have it too
+    written: WriteAnswer | None = None
+    passed: PassedWrite | None = None  # set if it may have been forwarded to the site that leads its keys
 
     @property
     def is_begun(self) -> bool:
-        """Whether it is too late to take it back."""
+        """Whether execution has started, so that the request can no longer be cancelled."""
         return self.written is not None or self.passed is not None
 
 
@@ -73,42 +76,54 @@ decode_answer: Final = msgspec.msgpack.Decoder(WriteAnswer).decode
 
 
 def is_for_agent(error: str) -> bool:
-    """Whether a change was refused only because the agent has to make it."""
+    """Return whether a change was rejected only because the agent must execute it."""
     return f"{LOCKED}{AGENT_WRITES}" in error
 
 
 def asking(name: bytes, operation: Put | Delete | Transaction) -> Transaction:
-    """Leaves a write for the agent, once: it changes nothing where that was done before."""
-    unheard = Check(WRITES + name, revision=0), Check(WRITTEN + name, revision=0)
-    return Transaction(unheard, (Put(WRITES + name, encode(AskedWrite(_as_transaction(operation)))),))
+    """Return an idempotent transaction that submits a write request to the agent."""
+    is_new_checks = Check(WRITES + name, revision=0), Check(WRITTEN + name, revision=0)
+    return Transaction(is_new_checks, (Put(WRITES + name, encode(AskedWrite(_as_transaction(operation)))),))
 
 
-def resuming(name: bytes, operation: Transaction, answer: WriteAnswer, revision: int) -> Transaction:
-    """Ask the agent to wait again for the `awaited` keys. `revision` is that of the stored answer."""
-    written = WriteAnswer(answer.is_done, answer.count, revision=answer.revision, awaited=answer.awaited)
-    then = Put(WRITES + name, encode(AskedWrite(operation, written))), Delete(WRITTEN + name)
-    return Transaction((Check(WRITTEN + name, revision=revision),), then)
+def resuming(name: bytes, operation: Transaction, response: WriteAnswer, revision: int) -> Transaction:
+    """Return a transaction that makes the agent wait again for the `awaited` keys.
+
+    `revision` is that of the stored response.
+    """
+    written = WriteAnswer(
+        response.is_done, response.count, revision=response.revision, awaited=response.awaited
+    )
+    operations = Put(WRITES + name, encode(AskedWrite(operation, written))), Delete(WRITTEN + name)
+    return Transaction((Check(WRITTEN + name, revision=revision),), operations)
 
 
-def returned(asked: AskedWrite) -> WriteAnswer:
-    """Return the answer of a new agent to a request from before its start."""
-    effect = "nothing was written" if asked.passed is None else f"it may have gone to {asked.passed.site}"
+def returned(request: AskedWrite) -> WriteAnswer:
+    """Return a new agent's response to a request submitted before it started."""
+    effect = (
+        "nothing was written"
+        if request.passed is None
+        else f"the write may have been forwarded to {request.passed.site}"
+    )
     return WriteAnswer(
         is_done=False,
         error=f"the agent of this site has changed: {effect}",
-        is_sure=asked.passed is None,
+        is_sure=request.passed is None,
         is_returned=True,
-        passed=asked.passed,
+        passed=request.passed,
     )
 
 
 def resubmitting(
-    name: bytes, operation: Put | Delete | Transaction, answer: WriteAnswer, revision: int
+    name: bytes, operation: Put | Delete | Transaction, response: WriteAnswer, revision: int
 ) -> Transaction:
-    """Submit a returned request again, once. `revision` is that of the stored answer."""
-    asked = AskedWrite(_as_transaction(operation), passed=answer.passed)
-    then = Put(WRITES + name, encode(asked)), Delete(WRITTEN + name)
-    return Transaction((Check(WRITTEN + name, revision=revision),), then)
+    """Return an idempotent transaction that resubmits a returned request.
+
+    `revision` is that of the stored response.
+    """
+    request = AskedWrite(_as_transaction(operation), passed=response.passed)
+    operations = Put(WRITES + name, encode(request)), Delete(WRITTEN + name)
+    return Transaction((Check(WRITTEN + name, revision=revision),), operations)
 
 
 def _as_transaction(operation: Put | Delete | Transaction) -> Transaction:
@@ -116,10 +131,16 @@ def _as_transaction(operation: Put | Delete | Transaction) -> Transaction:
 
 
 def taking_back(name: bytes, revision: int) -> Transaction:
-    """Nothing happens any more, if the agent has not begun. `revision`: at which it was left."""
+    """Return a transaction that cancels a request if the agent has not started it.
+
+    `revision` is that of the stored request.
+    """
     return Transaction((Check(WRITES + name, revision=revision),), (Delete(WRITES + name),))
 
 
-def answering(name: bytes, answer: WriteAnswer) -> tuple[Put | Delete, ...]:
-    """What the agent does beside the write."""
-    return Put(WRITTEN + name, encode(answer)), Delete(WRITES + name)
+def answering(name: bytes, response: WriteAnswer) -> tuple[Put | Delete, ...]:
+    """Return the operations that store the response and delete the request.
+
+    The agent adds them to the write.
+    """
+    return Put(WRITTEN + name, encode(response)), Delete(WRITES + name)

@@ -1,4 +1,6 @@
-"""A client that trusts no single member: it signs what it wants, asks all, and believes f + 1 that agree."""
+"""A client that trusts no single member: it signs its requests, sends them to all members, and accepts f + 1
+matching responses.
+"""
 
 from __future__ import annotations
 
@@ -31,14 +33,17 @@ from gateway.core.clock import Clock
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
-PATIENCE_S: Final = 30.0  # for a change of view, and some
-_PAUSE_S: Final = 0.2  # before a member is asked again
+PATIENCE_S: Final = 30.0  # long enough for a view change, with a margin
+_PAUSE_S: Final = 0.2  # delay before retrying a member
 _REPLY: Final = msgspec.msgpack.Decoder(Reply)
 _TOLD: Final = msgspec.msgpack.Decoder(Told)
 
 
 class ByzantineClient:
-    """`async with` one, then ask, one thing after the other; any number may watch meanwhile."""
+    """A PBFT client, used with `async with`.
+
+    Send one request at a time; any number of watches may run concurrently.
+    """
 
     def __init__(
         self,
@@ -51,7 +56,10 @@ class ByzantineClient:
         tls: ssl.SSLContext | None = None,
         patience_s: float = PATIENCE_S,
     ) -> None:
-        """`places`: of all members, as f follows from their number; `client`: whose the keys are."""
+        """`places` must list all members, because f is derived from their number.
+
+        `client` is the ID that `keys` belong to.
+        """
         self._cluster: Final = cluster
         self._places: Final = places
         self._client: Final = client
@@ -59,14 +67,14 @@ class ByzantineClient:
         self._clock: Final = clock
         self._tls: Final = tls
         self._patience_s: Final = patience_s
-        self._timestamp = 0  # of the newest question …
-        self._asked = 0  # … and of the newest request
+        self._timestamp = 0  # the latest timestamp used for a request or a watch poll
+        self._asked = 0  # the timestamp of the latest signed request
         self._links: dict[NodeId, Link] = {}
         self._troubles: dict[NodeId, str] = {}
         self._listeners: Final = Supervisor()
         self._watches = 0
         self._open_link: Final = partial(open_link, cluster, places=places, clock=clock, tls=tls)
-        self.confirmed_by: tuple[NodeId, ...] = ()  # who gave the last answer
+        self.confirmed_by: tuple[NodeId, ...] = ()  # the members that confirmed the last response
 
     async def __aenter__(self) -> Self:
         await self._listeners.__aenter__()
@@ -75,40 +83,41 @@ class ByzantineClient:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._listeners.__aexit__(None, None, None)  # what went wrong here goes on as it is
+        await self._listeners.__aexit__(None, None, None)  # let the caller's exception propagate unchanged
         for link in self._links.values():
             link.pump.drop("done")
             await link.pump.lost
 
     async def put(self, key: bytes, value: bytes) -> int:
-        """Set a key; the revision, as f + 1 members say."""
+        """Set a key and return the revision that f + 1 members report."""
         return (await self.ask(Put(key, value))).outcome.revision
 
     async def delete(self, key: bytes) -> bool:
-        """Remove a key; whether it was there."""
+        """Delete a key and return whether it existed."""
         return (await self.ask(Delete(key))).outcome.count > 0
 
     async def get(self, key: bytes) -> Held | None:
-        """What a key holds as of now."""
-        found = (await self.ask(Look(key))).found
-        return found[0] if found else None
+        """Return a key's current entry, or None if it does not exist."""
+        entries = (await self.ask(Look(key))).found
+        return entries[0] if entries else None
 
     def _stamp(self) -> int:
-        """Rises over restarts, too."""
+        """Return a new timestamp. Timestamps increase even across restarts."""
         self._timestamp = max(self._timestamp + 1, self._clock.wall_ns())
         return self._timestamp
 
     async def watch(
         self, first: bytes, end: bytes = b"", *, from_revision: int | None = None
     ) -> AsyncGenerator[Update, None]:
-        """As `ClusterClient.watch`: of all members, what f + 1 say.
+        """Yield the updates that f + 1 members confirm, like `ClusterClient.watch`.
 
-        Raises `Compacted` where too few keep what comes next, `GatewayError` where too few agree in time.
+        Raises `Compacted` if too few members still have the next revision, and `GatewayError` if too few
+        agree in time.
         """
         if from_revision is None:
             from_revision = (await self.ask(Look(first))).outcome.revision + 1
-        faults = sizes.faults_of(len(self._places))
-        reader = QuorumReader(self._places, first, end, after=from_revision - 1, faults=faults)
+        faults_max = sizes.faults_of(len(self._places))
+        reader = QuorumReader(self._places, first, end, after=from_revision - 1, faults=faults_max)
         watch = ByzantineWatch(
             reader,
             self._keys,
@@ -125,68 +134,72 @@ class ByzantineClient:
                     async with asyncio.timeout(SILENCE_S + self._patience_s):
                         updates = await watch.hear()
                 except TimeoutError:
-                    raise self._too_few(f"on what follows revision {reader.after}", watch.troubles) from None
+                    raise self._too_few(
+                        f"on the changes after revision {reader.after}", watch.troubles
+                    ) from None
                 for update in updates:
                     yield update
         finally:
             for name in names.values():
                 await self._listeners.stop(name)
 
-    def _too_few(self, on: str, troubles: Mapping[NodeId, str]) -> GatewayError:
-        said = "; ".join(f"member {node}: {why}" for node, why in sorted(troubles.items()))
-        return GatewayError(f"too few members agree {on} within {self._patience_s:g} s: {said}")
+    def _too_few(self, on: str, errors: Mapping[NodeId, str]) -> GatewayError:
+        details = "; ".join(f"member {node}: {reason}" for node, reason in sorted(errors.items()))
+        return GatewayError(f"too few members agree {on} within {self._patience_s:g} s: {details}")
 
     async def ask(self, wanted: Wanted) -> Told:
-        """Once, however often members must be asked.
+        """Execute a command exactly once, retrying as needed, and return its result.
 
-        Raises `GatewayError` where it is refused, or where too few agree in time: then it may have happened,
-        or happen still.
+        Raises `GatewayError` if it is rejected or if too few members agree in time. In the latter case it may
+        have been applied, or may still be.
         """
         timestamp = self._asked = self._stamp()
         request = sign(Request(self._client, timestamp, (ENCODER.encode(wanted),)), self._keys)
         replies: dict[NodeId, Reply] = {}
         enough: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        faults = sizes.faults_of(len(self._places))
+        faults_max = sizes.faults_of(len(self._places))
 
-        def take(node: NodeId, reply: Reply) -> None:
+        def on_reply(node: NodeId, reply: Reply) -> None:
             replies[node] = reply
-            result = agreed(replies, faults)
+            result = agreed(replies, faults_max)
             if result is not None and not enough.done():
-                self.confirmed_by = tuple(sorted(one for one in replies if replies[one].result == result))
+                self.confirmed_by = tuple(
+                    sorted(member for member in replies if replies[member].result == result)
+                )
                 enough.set_result(result)
 
-        told = _TOLD.decode(await self._ask_all(ENCODER.encode(request), take, enough))
-        if told.outcome.error:
-            raise GatewayError(told.outcome.error)
-        return told
+        command_result = _TOLD.decode(await self._ask_all(ENCODER.encode(request), on_reply, enough))
+        if command_result.outcome.error:
+            raise GatewayError(command_result.outcome.error)
+        return command_result
 
     async def _ask_all(
-        self, request: bytes, take: Callable[[NodeId, Reply], None], enough: asyncio.Future[bytes]
+        self, request: bytes, on_reply: Callable[[NodeId, Reply], None], enough: asyncio.Future[bytes]
     ) -> bytes:
         async with asyncio.TaskGroup() as group:
-            asking = [group.create_task(self._persist(node, request, take)) for node in self._places]
+            tasks = [group.create_task(self._persist(node, request, on_reply)) for node in self._places]
             try:
                 async with asyncio.timeout(self._patience_s):
                     return await enough
             except TimeoutError:
-                raise self._too_few("on an answer", self._troubles) from None
+                raise self._too_few("on a response", self._troubles) from None
             finally:
-                for task in asking:
+                for task in tasks:
                     task.cancel()
 
-    async def _persist(self, node: NodeId, request: bytes, take: Callable[[NodeId, Reply], None]) -> None:
-        """Ask one member until it answers."""
+    async def _persist(self, node: NodeId, request: bytes, on_reply: Callable[[NodeId, Reply], None]) -> None:
+        """Send a request to one member, retrying until it returns a valid reply."""
         while True:
             link = self._links.get(node)
             if link is None or link.is_lost:
                 link = await self._connect(node)
             if link is not None:
-                answer = await link.ask(lambda id_: Ask(id_, Signed(request)))
-                reply = self._read(node, answer.signed)
+                response = await link.ask(lambda id_: Ask(id_, Signed(request)))
+                reply = self._read(node, response.signed)
                 if reply is not None:
-                    take(node, reply)
+                    on_reply(node, reply)
                     return
-                self._troubles[node] = answer.reason or "an answer that it did not sign"
+                self._troubles[node] = response.reason or "the response has no valid signature"
             await asyncio.sleep(_PAUSE_S)
 
     def _read(self, node: NodeId, data: bytes) -> Reply | None:

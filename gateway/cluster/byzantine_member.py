@@ -1,7 +1,7 @@
-"""What a member does in its own way where members do not trust each other.
+"""The parts of a member that are specific to PBFT, where members do not trust each other.
 
-It asks for itself, applies what many clients asked for at once, whoever they are, and takes snapshots where
-all do, so that they can be compared.
+The member submits its own requests, applies batches of requests from many clients, and takes snapshots at the
+same slots as the other members, so that they can be compared.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ from gateway.cluster.wire.commands import Request as Ordered
 from gateway.cluster.wire.frames import Held, Look
 from gateway.core.decoding import DECODE_ERRORS
 
-WAITING_MAX: Final = 1_000  # clients that wait for a signed answer
-REPLY_NS: Final = 5_000_000_000  # after which they do not any more, and ask again
+WAITING_MAX: Final = 1_000  # limit on clients waiting for a signed reply
+REPLY_NS: Final = 5_000_000_000  # timeout for a reply, after which the client retries
 
 Replying: TypeAlias = Callable[[bytes | str], None]
 Wanted: TypeAlias = Operation | Look
-"""A command of a client that is no member."""
+"""A command from a client that is not a member."""
 
 
 class Told(msgspec.Struct, frozen=True, array_like=True):
-    """What became of one: equal on all honest members."""
+    """The result of a client's command, identical on all honest members."""
 
     outcome: Outcome
     found: tuple[Held, ...] = ()
@@ -52,20 +52,20 @@ _WANTED: Final[msgspec.msgpack.Decoder[Wanted]] = msgspec.msgpack.Decoder(Wanted
 
 
 class Finish(Protocol):
-    """Whoever waits for an own request."""
+    """The callback that completes one of this member's own requests."""
 
     def __call__(self, number: int, outcome: Outcome, /) -> None:
-        """Its outcome."""
+        """Report the outcome of request `number`."""
         ...
 
 
 def doubter(strategy: Strategy) -> ByzantineStrategy | None:
-    """Where it is one."""
+    """Return the strategy if it is a `ByzantineStrategy`, otherwise None."""
     return cast("ByzantineStrategy", strategy) if hasattr(strategy, "is_vouched") else None
 
 
 class ByzantineMember:
-    """Beside a `Member`."""
+    """The PBFT extension of a `Member`."""
 
     def __init__(
         self, node: NodeId, strategy: ByzantineStrategy, finish: Finish, part_bytes: int = PART_BYTES
@@ -74,76 +74,88 @@ class ByzantineMember:
         self._strategy: Final = strategy
         self._finish: Final = finish
         self._part_bytes: Final = part_bytes
-        self._waiting: dict[tuple[int, int], tuple[int, Replying]] = {}  # (client, timestamp) → until, who
-        self._checkpoints: list[Callable[[], None]] = []  # who waits for the next one
+        # (client, timestamp) → deadline and callback
+        self._waiting: dict[tuple[int, int], tuple[int, Replying]] = {}
+        self._checkpoints: list[Callable[[], None]] = []  # callbacks waiting for the next checkpoint
 
     # Entries
 
     def apply(self, entry: Record, store: Store) -> None:
-        """All of a slot. What is no operation changes nothing, on any member."""
+        """Apply all requests in a slot. Invalid commands are ignored, identically on every member."""
         store.skip(entry.index)
         batch = decode_batch(entry.data)
         members = self._strategy.audit().members.voters
         for request in batch.requests:
             is_member = request.client in members
-            told = Told(Outcome(store.revision))
+            result = Told(Outcome(store.revision))
             for command in filter(None, request.commands):
                 if is_member:
                     self._apply_own(entry.index, command, request, store, batch.time_ms)
                 else:
-                    told = _apply_wanted(entry.index, command, store, batch.time_ms)
+                    result = _apply_wanted(entry.index, command, store, batch.time_ms)
             if not is_member:
-                self._strategy.reply(request.client, request.timestamp, _ENCODER.encode(told))
+                self._strategy.reply(request.client, request.timestamp, _ENCODER.encode(result))
 
-    def _apply_own(self, index: int, command: bytes, asked: Request, store: Store, time_ms: int) -> None:
-        """What a member asked for, itself or for a client who trusts it."""
+    def _apply_own(
+        self, index: int, command: bytes, signed_request: Request, store: Store, time_ms: int
+    ) -> None:
+        """Apply a command that a member submitted, for itself or for a client that trusts it."""
         try:
             request = decode_request(command)
         except DECODE_ERRORS:
             return
         problem = problem_of(request.operation)
         if problem:
-            return  # an honest member has said so itself, and asks nobody
+            return  # an honest member rejects an invalid operation without submitting it
         outcome = _execute(index, request, store, time_ms)
-        if asked.client == self._node:
+        if signed_request.client == self._node:
             self._finish(request.id, outcome)
 
     # Checkpoints
 
     def checkpoint(self, index: int, store: Store, save: Callable[[bytes, Callable[[], None]], None]) -> None:
-        """The state as it is now: durable first, then others hear what it is."""
+        """Save a snapshot of the current state, and announce its digest once it is durable."""
         data = encode_snapshot(self._strategy.snapshot_at(index), store.encode())
         digest = cut(data, self._part_bytes)[0].digest()
         waiting, self._checkpoints = self._checkpoints, []
 
         def saved() -> None:
             self._strategy.checkpointed(index, digest)
-            for then in waiting:
-                then()
+            for callback in waiting:
+                callback()
 
         save(data, saved)
 
     def recall(self, index: int, data: bytes) -> None:
-        """A snapshot is found at a start: the others may still wait to hear of it."""
+        """Announce the digest of the snapshot loaded at startup, because other members may still be waiting
+        for it.
+        """
         self._strategy.checkpointed(index, cut(data, self._part_bytes)[0].digest())
 
-    def want_checkpoint(self, then: Callable[[], None]) -> None:
-        """`then`: once it is saved here."""
-        self._checkpoints.append(then)
+    def want_checkpoint(self, callback: Callable[[], None]) -> None:
+        """Request a checkpoint, and call `callback` once it is saved locally."""
+        self._checkpoints.append(callback)
         self._strategy.want_checkpoint()
 
     # Clients
 
     def submit(self, data: bytes, replying: Replying, now_ns: int) -> None:
-        """A request that a client signed; one answer, which this member signed, or why there is none."""
+        """Submit a request signed by a client.
+
+        `replying` is called once, with this member's signed reply or an error message.
+        """
         request = decode_signed(data)
         if request is None or len(self._waiting) >= WAITING_MAX:
-            replying("that is no request" if request is None else f"{WAITING_MAX} clients wait already")
+            replying(
+                "invalid request"
+                if request is None
+                else f"too many waiting clients: the limit is {WAITING_MAX}"
+            )
             return
         name = (request.client, request.timestamp)
         before = self._waiting.pop(name, None)
         if before is not None:
-            before[1]("asked again")
+            before[1]("superseded by a retry")
         self._waiting[name] = (now_ns + REPLY_NS, replying)
         problem = self._strategy.submit(data)
         if problem:
@@ -151,20 +163,20 @@ class ByzantineMember:
             replying(problem)
 
     def replied(self, event: Replied) -> None:
-        """What became of it."""
+        """Send a signed reply to the client that is waiting for it."""
         reply = event.reply
         waiting = self._waiting.pop((reply.client, reply.timestamp), None)
         if waiting is not None:
             waiting[1](_ENCODER.encode(reply))
 
     def expire(self, now_ns: int) -> None:
-        """Those whose time is over."""
+        """Fail the requests whose deadline has passed."""
         for name in [name for name, (until_ns, _) in self._waiting.items() if now_ns >= until_ns]:
-            self._waiting.pop(name)[1]("no answer in time")
+            self._waiting.pop(name)[1]("request timed out")
 
 
 def replay(entry: Record, store: Store, members: Collection[NodeId]) -> None:
-    """Apply a slot out of a log that nobody goes on with: no client waits for an answer."""
+    """Apply a slot from a log that is read offline, without replying to clients."""
     store.skip(entry.index)
     batch = decode_batch(entry.data)
     for request in batch.requests:
@@ -172,14 +184,17 @@ def replay(entry: Record, store: Store, members: Collection[NodeId]) -> None:
             if request.client not in members:
                 _apply_wanted(entry.index, command, store, batch.time_ms)
                 continue
-            with suppress(*DECODE_ERRORS):  # as when it was applied: it changes nothing
-                own = decode_request(command)
-                if not problem_of(own.operation):
-                    _execute(entry.index, own, store, batch.time_ms)
+            with suppress(*DECODE_ERRORS):  # invalid commands are ignored, as when the slot was first applied
+                member_request = decode_request(command)
+                if not problem_of(member_request.operation):
+                    _execute(entry.index, member_request, store, batch.time_ms)
 
 
 def _execute(index: int, request: Ordered, store: Store, time_ms: int) -> Outcome:
-    """Leases run out by the time that members agree on: nobody can end one of another too soon."""
+    """Apply a request.
+
+    Leases expire by the time that the members agree on, so no member can end another's lease early.
+    """
     operation, leases = request.operation, store.leases()
     if isinstance(operation, Revoke) and operation.renewals is not None:
         lease = leases.get(operation.lease)
@@ -195,13 +210,13 @@ def _execute(index: int, request: Ordered, store: Store, time_ms: int) -> Outcom
 
 def _apply_wanted(index: int, command: bytes, store: Store, time_ms: int) -> Told:
     try:
-        wanted = _WANTED.decode(command)
+        operation = _WANTED.decode(command)
     except DECODE_ERRORS as error:
         return Told(Outcome(store.revision, is_done=False, error=f"that is no operation: {error}"))
-    if isinstance(wanted, Look):
-        found, is_all = look_up(store, wanted, is_brief=True)
-        return Told(Outcome(store.revision, is_done=is_all, count=len(found)), found)
-    problem = problem_of(wanted)
+    if isinstance(operation, Look):
+        entries, is_all = look_up(store, operation, is_brief=True)
+        return Told(Outcome(store.revision, is_done=is_all, count=len(entries)), entries)
+    problem = problem_of(operation)
     if problem:
         return Told(Outcome(store.revision, is_done=False, error=problem))
-    return Told(_execute(index, Ordered(0, wanted), store, time_ms))
+    return Told(_execute(index, Ordered(0, operation), store, time_ms))

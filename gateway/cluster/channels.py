@@ -1,8 +1,9 @@
-"""What parts of this gateway hear of the cluster, beside the bus for values: who leads, and what changed.
+"""Channels that notify other parts of this gateway of leader changes and replicated changes, separately from
+the value bus.
 
-`consensus.elect` and `consensus.replicate`. They are for inside: members talk to each other over their own
-connections, and nothing here can slow them down. Each listener has a bound; one that is too slow is told
-that it missed something, and reads the store.
+The channels `consensus.elect` and `consensus.replicate` are internal. Members communicate over their own
+connections, so subscribers cannot slow them down. Each subscriber has a bounded queue. A slow subscriber is
+notified that it missed events, and must read the store.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ from gateway.core.bounded import Bound, Level
 
 # Limit (Cluster): Events of a channel that one subscriber has not read.
 # Beyond: The oldest are dropped, and the subscriber is notified.
-WAITING_MAX: Final = 1024  # events that one listener has not taken
+WAITING_MAX: Final = 1024  # unread events per subscriber
 EVENTS: Final = Bound(
     noun="cluster_channel",
     unit="events",
-    what="events for a part of the gateway that follows the cluster",
-    beyond="the oldest are dropped, and this part is told",
+    what="cluster events queued for a subscriber inside the gateway",
+    beyond="the oldest are dropped, and the subscriber is notified",
     lost="dropped",
     labels=("channel",),
     holds=("Listener._waiting",),
@@ -35,7 +36,9 @@ EVENTS: Final = Bound(
 
 
 class Elected(msgspec.Struct, frozen=True):
-    """`consensus.elect`: who leads a group from now on, as far as this member knows; 0 for nobody."""
+    """A `consensus.elect` event: the group's new leader as far as this member knows, or 0 if
+    there is none.
+    """
 
     group: GroupId
     leader: NodeId
@@ -44,7 +47,10 @@ class Elected(msgspec.Struct, frozen=True):
 
 
 class Replicated(msgspec.Struct, frozen=True):
-    """`consensus.replicate`: what was decided and is applied here. `is_gap`: some before it are missing."""
+    """A `consensus.replicate` event: changes that were committed and applied locally.
+
+    `is_gap` means that earlier ones are missing.
+    """
 
     group: GroupId
     changes: tuple[Change, ...]
@@ -55,7 +61,10 @@ E = TypeVar("E")
 
 
 class Listener(Generic[E]):
-    """`await take()` again and again; `missed` rises where that is too seldom."""
+    """One subscriber's event queue.
+
+    Call `await take()` in a loop; `missed` counts the events dropped because it was too slow.
+    """
 
     def __init__(self) -> None:
         self._waiting: deque[E] = deque()
@@ -63,7 +72,7 @@ class Listener(Generic[E]):
         self.missed = 0
 
     def put(self, event: E) -> None:
-        """One more."""
+        """Queue an event, dropping the oldest if the queue is full."""
         if len(self._waiting) >= WAITING_MAX:
             self._waiting.popleft()
             self.missed += 1
@@ -71,7 +80,7 @@ class Listener(Generic[E]):
         self._arrived.set()
 
     async def take(self) -> E:
-        """The next one."""
+        """Wait for the next event and return it."""
         while not self._waiting:
             self._arrived.clear()
             await self._arrived.wait()
@@ -82,36 +91,36 @@ class Listener(Generic[E]):
 
 
 class Channel(Generic[E]):
-    """Everybody who listens gets every event from then on."""
+    """A broadcast channel. Each subscriber receives every event published after it subscribed."""
 
     def __init__(self, name: str) -> None:
         self.name: Final = name
         self.last: E | None = None
         self._listeners: Final[list[Listener[E]]] = []
-        self._missed = 0  # of those that are gone
+        self._missed = 0  # events missed by subscribers that have since closed
 
     def __bool__(self) -> bool:
         return bool(self._listeners)
 
     def open(self) -> Listener[E]:
-        """Begin to listen; `close` it."""
+        """Subscribe and return the event queue. The caller must `close` it."""
         listener: Listener[E] = Listener()
         self._listeners.append(listener)
         return listener
 
     def close(self, listener: Listener[E]) -> None:
-        """Listen no more."""
+        """Unsubscribe a listener."""
         self._listeners.remove(listener)
         self._missed += listener.missed
 
     def put(self, event: E) -> None:
-        """Tell everybody."""
+        """Publish an event to all subscribers."""
         self.last = event
         for listener in self._listeners:
             listener.put(event)
 
     async def until(self, true: Callable[[E], bool], *, timeout_s: float) -> bool:
-        """Whether an event that fits came in time."""
+        """Wait for an event that satisfies a predicate, and return whether one arrived in time."""
         listener = self.open()
         try:
             async with asyncio.timeout(timeout_s):
@@ -124,14 +133,14 @@ class Channel(Generic[E]):
         return True
 
     def level(self) -> Level:
-        """How much the slowest has left."""
+        """Return the queue depth of the slowest subscriber."""
         depth = max(map(len, self._listeners), default=0)
         missed = self._missed + sum(listener.missed for listener in self._listeners)
         return EVENTS.at(depth, WAITING_MAX, missed, self.name)
 
 
 class Channels:
-    """Both of them, for all groups of a member."""
+    """The `elect` and `replicate` channels, shared by all groups of a member."""
 
     def __init__(self, node: NodeId) -> None:
         self._node: Final = node
@@ -139,13 +148,13 @@ class Channels:
         self.replicate: Final[Channel[Replicated]] = Channel("replicate")
 
     def listen(self, group: GroupId, member: Member) -> None:
-        """Hear what this member says."""
+        """Publish a member's events on the channels."""
         revision = member.store.revision
 
         def on_event(_: Event) -> None:
-            told = member.strategy.audit()
+            audit = member.strategy.audit()
             last = self.elect.last
-            elected = Elected(group, told.leader, told.term, told.leader == self._node)
+            elected = Elected(group, audit.leader, audit.term, audit.leader == self._node)
             if elected != last:
                 self.elect.put(elected)
 
@@ -161,5 +170,5 @@ class Channels:
         member.on_applied = on_applied
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the queue depths of both channels."""
         return (self.elect.level(), self.replicate.level())

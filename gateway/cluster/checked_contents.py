@@ -35,12 +35,12 @@ class CheckedContents:
         self._checksums.pop(digest, None)
         if self._contents.size(digest) is None:
             return False
-        found, checksums, offset = hashlib.sha256(), list[int](), 0
+        hasher, checksums, offset = hashlib.sha256(), list[int](), 0
         while data := self._read(digest, offset, 4 * PIECE_BYTES_MAX):
-            found.update(data)
+            hasher.update(data)
             checksums += _checksums(data)
             offset += len(data)
-        if found.hexdigest() != digest:
+        if hasher.hexdigest() != digest:
             self._set_aside(digest)
             return False
         if len(self._checksums) >= CACHED_FILES:
@@ -62,7 +62,10 @@ class CheckedContents:
         return data[skip : skip + count]
 
     def _read(self, digest: str, offset: int, count: int) -> bytes:
-        """An unreadable sector ends the content, which then fails its check."""
+        """Read from a content.
+
+        An unreadable sector is treated as the end of the file, so the content fails its check.
+        """
         try:
             return self._contents.read(digest, offset, count)
         except StorageError as error:

@@ -1,4 +1,7 @@
-"""A client of the store, outside of its members: asks any of them, and has each change made once."""
+"""A client of the store for programs outside the cluster.
+
+It connects to any member, and each change is applied exactly once.
+"""
 
 from __future__ import annotations
 
@@ -37,25 +40,26 @@ from gateway.core.errors import GatewayError
 
 __all__ = ["ClusterClient", "Compacted", "Found", "Lease", "NoAnswer", "Update", "end_of"]
 
-PATIENCE_S: Final = 30.0  # for a change of leader, and some
-ANSWER_S: Final = SILENCE_NS / 1e9 + 1  # within which a link answers, if only that it does not know
-_PAUSE_S: Final = 0.05  # before it is tried again
-_FETCH_S: Final = 0.2  # between two looks whether a file has come from another member
+PATIENCE_S: Final = 30.0  # long enough for a leader change, with a margin
+# time within which a connection returns a reply, even if only that the outcome is unknown
+ANSWER_S: Final = SILENCE_NS / 1e9 + 1
+_PAUSE_S: Final = 0.05  # delay before a retry
+_FETCH_S: Final = 0.2  # interval for checking whether a file has arrived from another member
 Gather: TypeAlias = Callable[[], Awaitable[None]]
-"""Returns once enough time has passed."""
+"""A coroutine function that delays a watch's next request, so that changes accumulate."""
 
 
 class Found(msgspec.Struct, frozen=True):
-    """What the store held at a revision: everything acknowledged when it was asked for is in it."""
+    """The entries read at one revision. They include every write acknowledged before the request."""
 
     revision: int
     held: tuple[Held, ...]
-    is_all: bool  # whether there was no more than fits an answer
-    changed: int = 0  # the newest revision at which a key changed: what a watch tells of by itself
+    is_all: bool  # false if there are more entries than fit in one response
+    changed: int = 0  # the newest revision at which a key changed, and that a watch would therefore report
 
 
 class ClusterClient:
-    """`async with` one, then ask. Any number may ask at once; they share one connection."""
+    """A client of the store, used with `async with`. Concurrent requests share one connection."""
 
     def __init__(
         self,
@@ -67,24 +71,24 @@ class ClusterClient:
         patience_s: float = PATIENCE_S,
         connect: Callable[[NodeId], Awaitable[Link | str]] | None = None,
     ) -> None:
-        """`tls`: its certificate is for `client.CLUSTER`, see `gateway.cluster.incoming`.
+        """`tls` needs a certificate for `client.CLUSTER`; see `gateway.cluster.incoming`.
 
-        `connect`: another way to a member than over the network.
+        `connect` replaces the network connection to a member with another transport.
         """
         self._cluster: Final = cluster
         self._places: Final = places
         self._tls: Final = tls
         self._clock: Final = clock
         self._patience_s: Final = patience_s
-        self._order = sorted(places)  # whom to ask next
+        self._order = sorted(places)  # the order in which members are tried
         self._link: Link | None = None
         self._connecting: Final = asyncio.Lock()
         self._session = 0
         self._serial = 0
-        self._open: dict[int, None] = {}  # serials without an answer, rising
+        self._open: dict[int, None] = {}  # serial numbers of unanswered requests, in ascending order
         self._watches: set[Watch] = set()
         self._open_link: Final = connect or partial(open_link, cluster, places=places, clock=clock, tls=tls)
-        self.trouble = ""  # why it was not answered last
+        self.trouble = ""  # why the last attempt failed
 
     async def __aenter__(self) -> Self:
         try:
@@ -104,43 +108,52 @@ class ClusterClient:
             await self.close()
 
     async def close(self) -> None:
-        """Leave the members, and what they remember of this client."""
+        """Close all watches and the connection."""
         for watch in self._watches:
             watch.close()
         if self._link is not None:
             self._link.pump.drop("done")
             await self._link.pump.lost
 
-    # Asking
+    # Requests
 
     async def put(self, key: bytes, value: bytes, *, lease: Lease | None = None) -> int:
-        """Set a key; the revision. On the disks of a majority once this returns. It goes with `lease`."""
+        """Set a key and return the revision once a majority has it on disk.
+
+        With `lease`, the key is deleted when the lease ends.
+        """
         return (await self.change(Put(key, value, 0 if lease is None else lease.number))).revision
 
     def lease(self, ttl_s: float) -> Lease:
-        """`async with` it: keys that are put with it go with its end, or `ttl_s` after this client died."""
+        """Return a lease for use with `async with`.
+
+        Its keys are deleted when the block ends, or `ttl_s` after this client dies.
+        """
         return Lease(ttl_s, self.change, clock=self._clock)
 
     async def delete(self, key: bytes) -> bool:
-        """Remove a key; whether it was there."""
+        """Delete a key and return whether it existed."""
         return (await self.change(Delete(key))).count > 0
 
     async def get(self, key: bytes) -> Held | None:
-        """What a key holds as of now."""
-        held = (await self.look(key)).held
-        return held[0] if held else None
+        """Return a key's current entry, or None if it does not exist."""
+        entries = (await self.look(key)).held
+        return entries[0] if entries else None
 
     async def range(self, first: bytes, end: bytes, *, limit: int) -> tuple[Held, ...]:
-        """Keys from `first` up to and without `end`, in order, as of now; `limit` at most, or fewer."""
+        """Return up to `limit` current entries with keys from `first` to `end` (exclusive), in order.
+
+        There may be fewer.
+        """
         return (await self.look(first, end, limit=limit)).held
 
     async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
-        """As `range`, with the revision of which it is: `watch` goes on from the next one.
+        """Read like `range`, and also return the revision, so that `watch` can continue from the next one.
 
-        Without `end`: `first` alone.
+        Without `end`, only the key `first` is read.
         """
         reply = await self._persist(lambda id_: Ask(id_, Look(first, end, limit)))
-        assert reply.outcome is not None  # see `_persist`
+        assert reply.outcome is not None  # guaranteed by `_persist`
         return Found(
             reply.outcome.revision,
             reply.found,
@@ -149,7 +162,7 @@ class ClusterClient:
         )
 
     async def read_file(self, reference: FileReference, offset: int, count: int) -> bytes:
-        """Up to `count` bytes of what a key stands for.
+        """Read up to `count` bytes of the file that a key refers to.
 
         A member without an intact copy fetches one from another member. Raises `NoAnswer` if none has one.
         """
@@ -157,14 +170,15 @@ class ClusterClient:
         until_s = loop.time() + self._patience_s
         fetch = GetFromOthers(reference.digest, reference.size, waits=True)
         while True:
-            piece = ReadPiece(reference.digest, offset, min(count, PIECE_BYTES_MAX))
-            found = (await self._persist(lambda id_: Ask(id_, piece))).found  # noqa: B023 - asked at once
-            if found:
-                if found[0].value or not count or offset >= reference.size:
-                    return found[0].value
+            chunk_request = ReadPiece(reference.digest, offset, min(count, PIECE_BYTES_MAX))
+            # called at once
+            entries = (await self._persist(lambda id_: Ask(id_, chunk_request))).found  # noqa: B023
+            if entries:
+                if entries[0].value or not count or offset >= reference.size:
+                    return entries[0].value
                 raise NoAnswer(f"the content {reference.digest} is shorter than {reference.size} bytes")
             if loop.time() > until_s:
-                raise NoAnswer(f"no member that is reached has the content {reference.digest} of this file")
+                raise NoAnswer(f"no reachable member has the content {reference.digest} of this file")
             next_s = loop.time() + _FETCH_S
             outcome = _result(await self._persist(lambda id_: Ask(id_, fetch)))
             if isinstance(outcome, GatewayError):
@@ -173,17 +187,18 @@ class ClusterClient:
                 await asyncio.sleep(next_s - loop.time())
 
     async def keep_file(self, reference: FileReference, offset: int, data: bytes) -> int | None:
-        """Append a piece to a content at one member, if it begins where that content ends.
+        """Append a chunk to a file on one member, if `offset` is the file's current end.
 
-        Returns the next offset, or None once a majority has the whole content. Raises `GatewayError`.
+        Returns the next offset, or None once a majority has the complete file. Raises `GatewayError`.
         """
-        piece = KeepPiece(reference.digest, reference.size, offset, data)
-        outcome = _done(await self._persist(lambda id_: Ask(id_, piece)))
+        chunk_request = KeepPiece(reference.digest, reference.size, offset, data)
+        outcome = _done(await self._persist(lambda id_: Ask(id_, chunk_request)))
         if not outcome.is_done:
             return outcome.revision
         spread = SpreadFile(reference.digest, reference.size)
         backoff = PlainBackoff(first_s=_PAUSE_S / 10, limit_s=_FETCH_S)
-        while not _done(await self._persist(lambda id_: Ask(id_, spread))).is_done:  # noqa: ASYNC110 - polls a member
+        # polls a member
+        while not _done(await self._persist(lambda id_: Ask(id_, spread))).is_done:  # noqa: ASYNC110
             await asyncio.sleep(backoff.wait_s())
         return None
 
@@ -195,21 +210,24 @@ class ClusterClient:
         from_revision: int | None = None,
         gather: Gather | None = None,
     ) -> AsyncGenerator[Update, None]:
-        """What changes from a revision on, or from the first step on: in order, each revision once and whole.
+        """Yield the changes from a revision onwards, by default from the start of iteration.
 
-        `first`, `end`: keys from `first` up to and without `end`, or `first` alone; see `end_of`. Any member
-        is asked, on a connection of its own, and another one where it fails. An update without changes comes
-        every 2 s at least.
+        Each revision arrives once, in order and complete.
 
-        `gather`: awaited before more is asked for: what changes meanwhile comes in one answer.
+        The watch covers the keys from `first` to `end` (exclusive), or only `first`; see `end_of`. It has its
+        own connection to any member, and switches to another member on failure. An update, possibly without
+        changes, arrives at least every 2 s.
 
-        Raises `Compacted` where the members no longer keep what comes next, `NoAnswer` where none of them
-        says a word for longer than the client has patience.
+        `gather` is awaited before each further request, so that the changes made meanwhile arrive in one
+        response.
+
+        Raises `Compacted` if the members no longer have the next revision, and `NoAnswer` if no member
+        responds within the client's timeout.
         """
         if from_revision is None:
             from_revision = (await self.look(first)).revision + 1
         leader, *others = self._order
-        random.shuffle(others)  # whoever leads has enough to do
+        random.shuffle(others)  # prefer followers, to keep load off the leader
         course = Course(first, end, after=from_revision - 1)
         watch = Watch(course, (*others, leader), self._open_link)
         self._watches.add(watch)
@@ -224,9 +242,9 @@ class ClusterClient:
             self._watches.discard(watch)
 
     async def change(self, operation: Operation) -> Outcome:
-        """Once, however often it must be asked.
+        """Apply an operation exactly once, retrying as needed.
 
-        Raises `GatewayError` where it is refused, `NoAnswer` where nobody knows.
+        Raises `GatewayError` if it is rejected, and `NoAnswer` if the outcome is unknown.
         """
         self._serial += 1
         serial = self._serial
@@ -237,50 +255,54 @@ class ClusterClient:
             del self._open[serial]
 
     async def change_as(self, operation: Operation, session: int, serial: int, settled: int) -> Outcome:
-        """As `change`, for somebody who counts: the same session and serial again give the same outcome.
+        """Apply an operation like `change`, with the caller's own session and serial number.
 
-        `settled`: answers up to this serial have arrived there.
+        Repeating both returns the same outcome. `settled` is the serial number up to which the caller has
+        received all responses.
         """
         return _done(await self._persist(lambda id_: Ask(id_, operation, session, serial, settled)))
 
     async def change_each_as(
         self, changes: Sequence[tuple[Operation, int, int, int]]
     ) -> list[Outcome | GatewayError]:
-        """As `change_as` for each, in one frame: its outcome, or what that would have raised."""
-        asks = [partial(_ask_as, *change) for change in changes]
-        replies: Sequence[Reply | None] = [None] * len(asks)
-        with suppress(TimeoutError):  # then each is asked again by itself
+        """Send several `change_as` operations in one frame. Return the outcome or the exception for each."""
+        requests = [partial(_ask_as, *change) for change in changes]
+        replies: Sequence[Reply | None] = [None] * len(requests)
+        with suppress(TimeoutError):  # each request is then retried separately
             async with asyncio.timeout(self._patience_s):
-                replies = await (self._link or await self._connect()).ask_each(asks)
+                replies = await (self._link or await self._connect()).ask_each(requests)
 
-        async def ask_again(ask: MakeAsk, reply: Reply | None) -> Outcome | GatewayError:
+        async def ask_again(make_request: MakeAsk, reply: Reply | None) -> Outcome | GatewayError:
             if reply is not None and reply.outcome is not None:
                 return _result(reply)
             try:
-                return _result(await self._persist(ask, may_have_happened=reply is None or reply.is_unknown))
+                return _result(
+                    await self._persist(make_request, may_have_happened=reply is None or reply.is_unknown)
+                )
             except GatewayError as error:
                 return error
 
         done = [_result(reply) for reply in replies if reply is not None and reply.outcome is not None]
-        if len(done) == len(asks):
+        if len(done) == len(requests):
             return done
-        return await asyncio.gather(*map(ask_again, asks, replies))
+        return await asyncio.gather(*map(ask_again, requests, replies))
 
     async def _ask(self, operation: Operation, serial: int) -> Outcome:
         session = self._session if serial else 0
 
-        def ask(id_: int) -> Ask:
+        def make_request(id_: int) -> Ask:
             return Ask(id_, operation, session, serial, next(iter(self._open), 1) - 1)
 
-        return _done(await self._persist(ask))
+        return _done(await self._persist(make_request))
 
-    async def _persist(self, ask: MakeAsk, *, may_have_happened: bool = False) -> Reply:
-        """Ask until there is an outcome, one member after the other."""
+    async def _persist(self, make_request: MakeAsk, *, may_have_happened: bool = False) -> Reply:
+        """Send a request, retrying on one member after another until there is an outcome."""
         until_s = asyncio.get_running_loop().time() + self._patience_s
-        self.trouble = "nobody was reached"
+        self.trouble = "no member is reachable"
         link = self._link
-        if link is not None and self._patience_s > ANSWER_S:  # as nearly always: a timer would cost a tenth
-            reply = await link.ask(ask)
+        # the usual case; skipping the timer saves a tenth of the time
+        if link is not None and self._patience_s > ANSWER_S:
+            reply = await link.ask(make_request)
             if reply.outcome is not None:
                 return reply
             may_have_happened |= reply.is_unknown
@@ -291,18 +313,20 @@ class ClusterClient:
                 while True:
                     link = self._link or await self._connect()
                     before, may_have_happened = may_have_happened, True
-                    reply = await link.ask(ask)
+                    reply = await link.ask(make_request)
                     if reply.outcome is not None:
                         return reply
                     may_have_happened = before or reply.is_unknown
                     self._note(link, reply)
                     await asyncio.sleep(_PAUSE_S)
         except TimeoutError:
-            text = f"no answer within {self._patience_s:g} s: {self.trouble}"
+            text = f"no response within {self._patience_s:g} s: {self.trouble}"
             raise NoAnswer(text, may_have_happened=may_have_happened) from None
 
     def _note(self, link: Link, reply: Reply) -> None:
-        """There was no outcome."""
+        """Record a reply without an outcome, and switch members if the connection is lost or the request was
+        rejected.
+        """
         self.trouble = reply.reason
         if link.is_lost or not reply.is_unknown:
             self._leave(link)
@@ -310,14 +334,14 @@ class ClusterClient:
     # Connecting
 
     def _leave(self, link: Link) -> None:
-        """Ask another member next."""
+        """Drop a connection, so that the next request goes to another member."""
         if self._link is link:
             self._link = None
             self._order.append(self._order.pop(0))
-            link.pump.drop("another member is asked")
+            link.pump.drop("switching to another member")
 
     async def _connect(self) -> Link:
-        """To whoever leads, where somebody tells; else to anybody."""
+        """Connect to the leader if a member names it, otherwise to any member."""
         async with self._connecting:
             is_moved = False
             while self._link is None:
@@ -330,20 +354,20 @@ class ClusterClient:
                 elif link.leader in {NOBODY, node} or link.leader not in self._places or is_moved:
                     self._link = link
                 else:
-                    link.pump.drop("another member leads")
+                    link.pump.drop("another member is the leader")
                     self._order.remove(link.leader)
                     self._order.insert(0, link.leader)
                     is_moved = True
             return self._link
 
 
-def _ask_as(operation: Operation, session: int, serial: int, settled: int, id_: int) -> Ask:
-    return Ask(id_, operation, session, serial, settled)
+def _ask_as(operation: Operation, session: int, serial: int, settled_serial: int, id_: int) -> Ask:
+    return Ask(id_, operation, session, serial, settled_serial)
 
 
 def _result(reply: Reply) -> Outcome | GatewayError:
     outcome = reply.outcome
-    assert outcome is not None  # see `_persist`
+    assert outcome is not None  # guaranteed by `_persist`
     return GatewayError(outcome.error) if outcome.error else outcome
 
 

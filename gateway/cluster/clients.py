@@ -1,4 +1,4 @@
-"""Carries out what clients of the store ask of a member."""
+"""Executes the requests that store clients send to a member."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ from gateway.core.errors import GatewayError
 if TYPE_CHECKING:
     from gateway.cluster.write_rules import WriteRules
 
-ANSWER_NS: Final = 5_000_000_000  # then the client hears that the outcome is not known
+# request timeout, after which the client is told that the outcome is unknown
+ANSWER_NS: Final = 5_000_000_000
 
 _Told = Callable[[Reply], None]
 
@@ -30,7 +31,7 @@ _Told = Callable[[Reply], None]
 def execute(
     member: Member,
     watchers: Watchers,
-    ask: Ask,
+    request: Ask,
     reply: _Told,
     now_ns: int,
     *,
@@ -38,93 +39,103 @@ def execute(
     rules: WriteRules | None = None,
     wall_ms: int = 0,
 ) -> None:
-    """`reply` is called exactly once. `keys`: where members do not trust each other.
+    """Execute a client's request and call `reply` exactly once. `keys` is needed for PBFT.
 
-    `rules` are those of a site with others; they need the time `wall_ms`.
+    `rules` are the write rules of a site that has peer sites; they need the current time `wall_ms`.
     """
-    until_ns, what = now_ns + ANSWER_NS, ask.what
-    assert not isinstance(what, FileAsk)  # `MemberFiles` answers these
-    if isinstance(what, Follow):
-        watchers.add(ask.id, what, reply, member.store, now_ns)
+    until_ns, body = now_ns + ANSWER_NS, request.what
+    assert not isinstance(body, FileAsk)  # `MemberFiles` handles file requests
+    if isinstance(body, Follow):
+        watchers.add(request.id, body, reply, member.store, now_ns)
         return
-    if isinstance(what, Look):
-        member.read(partial(_looked, member, ask.id, what, reply), now_ns, until_ns=until_ns)
+    if isinstance(body, Look):
+        member.read(partial(_looked, member, request.id, body, reply), now_ns, until_ns=until_ns)
         return
-    if isinstance(what, Signed | Vouch):
+    if isinstance(body, Signed | Vouch):
         if member.doubts is None or keys is None:
-            reply(Reply(ask.id, None, "members of this cluster trust each other: ask without a signature"))
-        elif isinstance(what, Vouch):
-            vouch = partial(_vouch, what, reply, keys)
-            watchers.add(ask.id, what.follow, vouch, member.store, now_ns)
+            reply(
+                Reply(
+                    request.id, None, "this cluster does not use pbft: send the request without a signature"
+                )
+            )
+        elif isinstance(body, Vouch):
+            vouch = partial(_vouch, body, reply, keys)
+            watchers.add(request.id, body.follow, vouch, member.store, now_ns)
         else:
-            member.doubts.submit(what.request, partial(_submitted, member, ask.id, reply), now_ns)
+            member.doubts.submit(body.request, partial(_submitted, member, request.id, reply), now_ns)
         return
-    answered: Answered = partial(_answered, ask.id, reply)
+    on_result: Answered = partial(_answered, request.id, reply)
     if rules is not None:
-        admitted = admit(rules, member, what, answered, wall_ms)
+        admitted = admit(rules, member, body, on_result, wall_ms)
         if admitted is None:
             return
-        what, answered = admitted
+        body, on_result = admitted
     member.ask(
-        what,
-        answered,
+        body,
+        on_result,
         now_ns,
         until_ns=until_ns,
-        session=ask.session,
-        serial=ask.serial,
-        settled=ask.settled,
+        session=request.session,
+        serial=request.serial,
+        settled=request.settled,
     )
 
 
 def admit(
-    rules: WriteRules, member: Member, operation: Operation, answered: Answered, wall_ms: int
+    rules: WriteRules, member: Member, operation: Operation, on_result: Answered, wall_ms: int
 ) -> tuple[Operation, Answered] | None:
-    """Return the operation to propose and its callback. If a rule forbids it, answer and return None."""
+    """Return the operation to propose and its callback.
+
+    If a rule forbids it, report the error and return None.
+    """
     try:
         admitted = rules.admit(operation, wall_ms)
     except GatewayError as error:
-        answered(Outcome(member.store.revision, is_done=False, error=str(error)))
+        on_result(Outcome(member.store.revision, is_done=False, error=str(error)))
         return None
 
-    def without_locks(answer: Answer) -> None:
-        answered(admitted.outcome(answer) if isinstance(answer, Outcome) else answer)
+    def without_locks(result: Answer) -> None:
+        on_result(admitted.outcome(result) if isinstance(result, Outcome) else result)
 
     return admitted.operation, without_locks
 
 
-def _answered(id_: int, reply: _Told, answer: Answer) -> None:
-    if isinstance(answer, Outcome):
-        reply(Reply(id_, answer))
+def _answered(id_: int, reply: _Told, result: Answer) -> None:
+    if isinstance(result, Outcome):
+        reply(Reply(id_, result))
     else:
-        reply(Reply(id_, None, answer.reason, is_unknown=isinstance(answer, Unknown)))
+        reply(Reply(id_, None, result.reason, is_unknown=isinstance(result, Unknown)))
 
 
-def _submitted(member: Member, id_: int, reply: _Told, answer: bytes | str) -> None:
-    if isinstance(answer, str):
-        reply(Reply(id_, None, answer, is_unknown=True))
+def _submitted(member: Member, id_: int, reply: _Told, result: bytes | str) -> None:
+    if isinstance(result, str):
+        reply(Reply(id_, None, result, is_unknown=True))
     else:
-        reply(Reply(id_, Outcome(member.store.revision), signed=answer))
+        reply(Reply(id_, Outcome(member.store.revision), signed=result))
 
 
-def _vouch(what: Vouch, reply: _Told, keys: Keys, answer: Reply) -> None:
-    reply(vouched(what, answer, keys))
+def _vouch(request: Vouch, reply: _Told, keys: Keys, response: Reply) -> None:
+    reply(vouched(request, response, keys))
 
 
-def _looked(member: Member, id_: int, look: Look, reply: _Told, problem: Refusal | Unknown | None) -> None:
-    if problem is not None:  # a look changes nothing, so it did not happen
+def _looked(member: Member, id_: int, query: Look, reply: _Told, problem: Refusal | Unknown | None) -> None:
+    if problem is not None:  # a read has no effect, so its outcome is never unknown
         reply(Reply(id_, None, problem.reason))
         return
-    found, is_all = look_up(member.store, look)
+    entries, is_all = look_up(member.store, query)
     store = member.store
-    outcome = Outcome(store.revision, is_done=is_all, count=len(found))
-    reply(Reply(id_, outcome, found=found, changed=store.changed))
+    outcome = Outcome(store.revision, is_done=is_all, count=len(entries))
+    reply(Reply(id_, outcome, found=entries, changed=store.changed))
 
 
 def deafness(member: Member, *, is_full: bool) -> str:
-    """Why a member may not hear what is decided, for people; empty where it does. `is_full`: its disk."""
-    told = member.strategy.audit()
-    if member.node in told.members.witnesses:
-        return "this member is a witness: it votes, and keeps no data"
+    """Return why a member may miss committed changes, or an empty string.
+
+    `is_full` is true if its disk is full.
+    """
+    audit = member.strategy.audit()
+    if member.node in audit.members.witnesses:
+        return "this member is a witness: it votes but stores no data"
     if is_full:
         return "the disk of this member is full"
-    return "this member does not know who leads" if told.leader == NOBODY else ""
+    return "this member does not know the leader" if audit.leader == NOBODY else ""

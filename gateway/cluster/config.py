@@ -1,4 +1,4 @@
-"""What users write of the cluster that the gateways of one site form."""
+"""The `cluster` section of the configuration: the cluster that the gateways of one site form."""
 
 from __future__ import annotations
 
@@ -20,24 +20,27 @@ from gateway.core.errors import Problem
 
 MEMBERS_MAX: Final = 7
 DOUBTERS_MIN: Final = 4
-ELECTION_FACTOR_MIN: Final = 3  # fewer heartbeats than that, and one that is late ends a leader
+# minimum heartbeats per election timeout; with fewer, one late heartbeat deposes the leader
+ELECTION_FACTOR_MIN: Final = 3
 _NAME: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _PLACE: Final = Host(port_low=1)
 
 
 def cluster_name(value: object) -> object:
-    """As it is, or a fault."""
+    """Validate a cluster name and return it unchanged."""
     if isinstance(value, str) and _NAME.fullmatch(value):
         return value
-    raise fault(shown(value), "a name of a-z, 0-9 and -, as it stands in the members' certificates")
+    raise fault(shown(value), "a name of a-z, 0-9 and -, as in the members' certificates")
 
 
 def _numbers(value: object) -> object:
-    """Keys of YAML are numbers here; pydantic says nothing of a key that is none."""
+    """Check that the mapping's keys are member numbers, because pydantic does not report an invalid key."""
     if isinstance(value, dict):
         for key in value:
             if not isinstance(key, int) or isinstance(key, bool) or key < 1:
-                raise fault(f"{shown(key)} as a member", "a number above 0, never used for another machine")
+                raise fault(
+                    f"{shown(key)} as a member", "a number above 0 that was never used for another machine"
+                )
     return value
 
 
@@ -45,17 +48,17 @@ MemberNumbers: Final = BeforeValidator(_numbers)
 
 
 def survivors(algorithm: str, voters: int) -> int:
-    """So many of these may fail at once; with pbft also lie."""
+    """Return how many voters may fail at once or, with pbft, lie."""
     return (voters - 1) // (3 if algorithm == "pbft" else 2)
 
 
 class ClusterSection(Model):
-    """Gateways that share a small store. Only `member` differs between their sections."""
+    """A cluster of gateways that share a small store. Only `member` differs between their sections."""
 
     name: Annotated[str, BeforeValidator(cluster_name), WithJsonSchema({"type": "string"})] = Field(
         description="Name of the cluster. Certificates are for `member-NUMBER.NAME`."
     )
-    member: int = Field(ge=1, le=2**32 - 1, description="Which member this gateway is.")
+    member: int = Field(ge=1, le=2**32 - 1, description="Member number of this gateway.")
     members: Annotated[dict[int, Annotated[HostPort, _PLACE]], MemberNumbers] = Field(
         min_length=1, description='Addresses of all members: `{1: "10.0.0.11:7400", 2: "10.0.0.12:7400", …}`.'
     )
@@ -64,30 +67,32 @@ class ClusterSection(Model):
     )
     algorithm: Literal["raft", "paxos", "zab", "pbft"] = Field(
         "raft",
-        description="How the members agree. It must be the same on all members and cannot be changed later.",
+        description="Consensus algorithm. It must be the same on all members and cannot be changed later.",
     )
     heartbeat_ns: Annotated[int, Duration("10ms", "10s")] = Field(
         "100ms",
         validate_default=True,
         alias="heartbeat",
-        description="Time between two heartbeats of the leader.",
+        description="Interval between the leader's heartbeats.",
     )
     election_ns: Annotated[int, Duration("50ms", "60s")] = Field(
         "1s",
         validate_default=True,
         alias="election",
-        description="After this time without a leader, or up to twice as long, another member takes over.",
+        description="Election timeout. After this time without a leader, or up to twice as long, another "
+        "member takes over.",
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="CA certificates that verify the members (PEM). With cert and key_file: TLS.",
+        description="CA certificates that verify the members (PEM). Together with cert and key_file, this "
+        "enables TLS.",
     )
     cert: Annotated[str, FileRef()] | None = Field(None, description="Certificate of this member (PEM).")
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="Private key of this member's certificate (PEM)."
     )
     secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
-        None, description="For pbft: the file that `gateway cluster key` made for this member."
+        None, description="For pbft: the file that `gateway cluster key` created for this member."
     )
     public_file: Annotated[str, FileRef()] | None = Field(
         None,
@@ -97,33 +102,43 @@ class ClusterSection(Model):
 
     @property
     def survives(self) -> int:
-        """So many of the members may fail at once."""
+        """The number of members that may fail at once."""
         return survivors(self.algorithm, len(self.members))
 
     def problems(self) -> Iterable[Problem]:
         yield from self._problems_of_keys()
         if self.member not in self.members:
-            known = ", ".join(map(str, sorted(self.members)))
-            yield Problem(("member",), f"member {self.member}", f"one of members: {known}")
+            numbers = ", ".join(map(str, sorted(self.members)))
+            yield Problem(("member",), f"member {self.member}", f"one of the numbers in members: {numbers}")
         if len(self.members) > MEMBERS_MAX:
-            found = f"{len(self.members)} members"
-            yield Problem(("members",), found, f"at most {MEMBERS_MAX}: each one more makes writing slower")
+            description = f"{len(self.members)} members"
+            yield Problem(
+                ("members",), description, f"at most {MEMBERS_MAX}: each additional member slows down writes"
+            )
         if self.election_ns < ELECTION_FACTOR_MIN * self.heartbeat_ns:
             yield Problem(
-                ("election",), "less than 3 heartbeats", "3 heartbeats or more: one may be late or lost"
+                ("election",),
+                "less than 3 heartbeats",
+                "at least 3 heartbeats, because one may be late or lost",
             )
         yield from all_or_none_problems(self)
 
     def _problems_of_keys(self) -> Iterable[Problem]:
         if self.algorithm == "pbft" and len(self.members) < DOUBTERS_MIN:
-            found = f"{len(self.members)} members"
-            yield Problem(("members",), found, f"{DOUBTERS_MIN} or more for pbft: 3 f + 1, so that f may lie")
+            description = f"{len(self.members)} members"
+            yield Problem(
+                ("members",),
+                description,
+                f"at least {DOUBTERS_MIN} for pbft: 3 f + 1 members tolerate f that lie",
+            )
         for key in ("secret_file", "public_file"):
             is_given = getattr(self, key) is not None
             if is_given and self.algorithm != "pbft":
-                yield Problem((key,), f"{key} with {self.algorithm}", "it with pbft only")
+                yield Problem((key,), f"{key} with {self.algorithm}", "this key only with pbft")
             elif self.algorithm == "pbft" and not is_given:
-                yield Problem((), f"no '{key}'", f"{key}: `gateway cluster key` makes keys for pbft")
+                yield Problem(
+                    (), f"no '{key}'", f"{key}: create the keys for pbft with `gateway cluster key`"
+                )
 
 
 def read_cluster(reading: Reading) -> ClusterSection | None:
@@ -134,16 +149,16 @@ def read_cluster(reading: Reading) -> ClusterSection | None:
     result, root = reading.result, reading.host.root
     result.elects_leader = True
     for rule in reading.host.commands:
-        if rule.model.when == "leading" and cluster.algorithm == "pbft":  # a lying member can always lead
-            place = locate(root, (*rule.path, "when"), root.place)
-            reading.faults.add((place, "leading with pbft", "always: one that leads may lie there"))
+        if rule.model.when == "leading" and cluster.algorithm == "pbft":  # the leader may be a lying member
+            position = locate(root, (*rule.path, "when"), root.place)
+            reading.faults.add((position, "leading with pbft", "always: with pbft, the leader may lie"))
     watch_tls_files(reading, cluster, (cluster.ca, cluster.cert, cluster.key_file))
     address = cluster.listen or cluster.members[cluster.member]
     result.start_settings = cluster.model_copy(update={"members": {}}), address
     if cluster.ca is None and not is_local(address.host):
-        found = f"a member on {address} without TLS: anybody may take part, and write"
-        expected = "ca, cert and key_file, or a network of the members' own"
-        result.open_doors.append(Problem((reading.key,), found, expected))
+        description = f"a member on {address} without TLS: anyone can act as a member and write"
+        expected = "ca, cert and key_file, or a dedicated network for the members"
+        result.open_doors.append(Problem((reading.key,), description, expected))
     return cluster
 
 

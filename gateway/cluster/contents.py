@@ -1,4 +1,4 @@
-"""Contents of files in a folder, each under its SHA-256: whole ones, and parts of others. Blocking."""
+"""A directory of file contents, complete or partial, each named after its SHA-256 digest. All calls block."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.filesystem import File, FileSystem
 from gateway.disk.room import check_room
 
-SYNC_BYTES: Final = 4 << 20  # written between two syncs: one that takes long holds up the journal's
+SYNC_BYTES: Final = 4 << 20  # bytes written between syncs; a long sync would delay the journal's syncs
 _READ_BYTES: Final = 1 << 20
-_PART: Final = ".part"  # behind the digest of what has not come whole
-_NEW: Final = ".new"  # behind a name at random, while nobody knows the digest
+_PART: Final = ".part"  # suffix after the digest of an incomplete content
+_NEW: Final = ".new"  # suffix after a random name, used while the digest is unknown
 _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 
 
 class NewContent:
-    """What is being written. `keep` it, or `drop` it."""
+    """A content that is being written. Finish it with `keep` or `drop`."""
 
     def __init__(self, contents: Contents, path: Path, *, is_known: bool) -> None:
-        """`is_known`: it goes on where an earlier run ended."""
+        """With `is_known`, the file already exists and writing resumes at its end."""
         self._contents: Final = contents
         self._path: Final = path
         self._hash = hashlib.sha256()
@@ -41,7 +41,7 @@ class NewContent:
                 self.size += len(data)
 
     def add(self, data: bytes) -> None:
-        """The next piece. Raises `StorageError`, and `GatewayError` where it becomes too large."""
+        """Append a chunk. Raises `StorageError`, or `GatewayError` if the content becomes too large."""
         checked_size(self.size + len(data))
         with self._contents.told():
             self._file.append(data)
@@ -52,62 +52,71 @@ class NewContent:
                 self._synced = self.size
 
     def keep(self, digest: str = "") -> str:
-        """Have it durable under its digest. Raises `StorageError` where that is not the expected one."""
-        found = self._hash.hexdigest()
-        if digest and found != digest:
+        """Store the content durably under its digest and return that.
+
+        Raises `StorageError` if it differs from `digest`.
+        """
+        actual_digest = self._hash.hexdigest()
+        if digest and actual_digest != digest:
             self.drop()
-            raise StorageError(f"found content {found}, expected {digest}: it was damaged on its way")
+            raise StorageError(
+                f"found content {actual_digest}, expected {digest}: it was corrupted in transit"
+            )
         with self._contents.told():
             self._file.fdatasync()
             self.close()
-            self._contents.filesystem.rename(self._path, self._contents.path(found))
+            self._contents.filesystem.rename(self._path, self._contents.path(actual_digest))
             self._contents.filesystem.sync_directory(self._contents.directory)
-        return found
+        return actual_digest
 
     def close(self) -> None:
-        """Go on another time."""
+        """Close the file, keeping the partial content so that writing can resume later."""
         if not self._is_closed:
             self._is_closed = True
             self._contents.ended(self._path)
             self._file.close()
 
     def drop(self) -> None:
-        """Nobody needs it."""
+        """Close and delete the partial content."""
         self.close()
         self._path.unlink(missing_ok=True)
 
 
 class Contents:
-    """The folder. Every method raises `StorageError`."""
+    """The content directory. Every method raises `StorageError`."""
 
     def __init__(self, directory: Path, filesystem: FileSystem) -> None:
         self.directory: Final = directory
         self.filesystem: Final = filesystem
-        self._new: Final[set[Path]] = set()  # of this run
+        self._new: Final[set[Path]] = set()  # temporary files that this process is writing
 
     def path(self, digest: str) -> Path:
-        """Where a content is, or would be."""
+        """Return the path of a content, whether or not it exists."""
         return self.directory / digest
 
     def begin(self) -> dict[str, os.stat_result]:
-        """By digest, what is whole. What nobody can go on with is removed."""
+        """Delete abandoned temporary files, and return the file status of each complete content by digest."""
         if not self.directory.is_dir():
             return {}
         with self.told():
             for path in self.directory.glob(f"*{_NEW}"):
-                if path not in self._new:  # of an earlier run
+                if path not in self._new:  # left over from an earlier run
                     path.unlink(missing_ok=True)
-            return {one.name: one.stat() for one in self.directory.iterdir() if _DIGEST.fullmatch(one.name)}
+            return {
+                entry.name: entry.stat()
+                for entry in self.directory.iterdir()
+                if _DIGEST.fullmatch(entry.name)
+            }
 
     def new(self, size: int | None = None) -> NewContent:
-        """For a content of which nobody knows the digest yet; nor the size, where that is None."""
+        """Start a content whose digest is not known yet. `size` is None if that is unknown too."""
         self._make_room(FILE_BYTES_MAX if size is None else size)
         path = self.directory / f"{secrets.token_hex(8)}{_NEW}"
         self._new.add(path)
         return NewContent(self, path, is_known=False)
 
     def part(self, reference: FileReference) -> NewContent:
-        """For one that comes in pieces, perhaps not for the first time."""
+        """Start or resume a content with a known digest that arrives in chunks."""
         if _DIGEST.fullmatch(reference.digest) is None:
             raise GatewayError(f"found digest {reference.digest[:80]!r}, expected SHA-256 in hex")
         path = self.directory / f"{reference.digest}{_PART}"
@@ -121,21 +130,21 @@ class Contents:
         return NewContent(self, path, is_known=False)
 
     def size(self, digest: str) -> int | None:
-        """Of a whole one; None where it is not here."""
+        """Return the size of a complete content, or None if it is not stored here."""
         try:
             return self.path(digest).stat().st_size if _DIGEST.fullmatch(digest) else None
         except FileNotFoundError:
             return None
 
     def come(self, digest: str) -> int:
-        """How much there is of one that is not whole."""
+        """Return how many bytes of an incomplete content have arrived."""
         try:
             return (self.directory / f"{digest}{_PART}").stat().st_size if _DIGEST.fullmatch(digest) else 0
         except FileNotFoundError:
             return 0
 
     def read(self, digest: str, offset: int, count: int) -> bytes:
-        """Of a whole one."""
+        """Read up to `count` bytes of a complete content."""
         with self.told():
             file = self.filesystem.open_read(self.path(digest))
             try:
@@ -144,24 +153,24 @@ class Contents:
                 file.close()
 
     def link(self, digest: str, to: Contents) -> None:
-        """Have it in another folder of the same disk too, without a copy."""
+        """Hard-link a content into another directory on the same file system."""
         with self.told(), contextlib.suppress(FileExistsError):
             to.filesystem.make_directory(to.directory)
             os.link(self.path(digest), to.path(digest))
             to.filesystem.sync_directory(to.directory)
 
     def remove(self, digest: str) -> None:
-        """Nobody needs it. Who reads it goes on."""
+        """Delete a content, complete or partial. Reads in progress continue."""
         with self.told():
             self.path(digest).unlink(missing_ok=True)
             (self.directory / f"{digest}{_PART}").unlink(missing_ok=True)
 
     def ended(self, path: Path) -> None:
-        """Nobody writes to it any more."""
+        """Record that a temporary file is no longer being written."""
         self._new.discard(path)
 
     def open(self, path: Path, *, is_new: bool) -> File:
-        """To write to."""
+        """Open or create a file for writing."""
         with self.told():
             self.filesystem.make_directory(self.directory)
             return self.filesystem.create(path) if is_new else self.filesystem.open(path)
@@ -173,7 +182,7 @@ class Contents:
 
     @contextlib.contextmanager
     def told(self) -> Iterator[None]:
-        """Faults of the disk with their place."""
+        """Convert an `OSError` into a `StorageError` that names the directory."""
         try:
             yield
         except OSError as error:

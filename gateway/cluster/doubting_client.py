@@ -1,4 +1,4 @@
-"""The name under which programs know the client that trusts no single member."""
+"""Exports the PBFT client, which trusts no single member, under its released name."""
 
 from gateway.cluster.byzantine_client import ByzantineClient as DoubtingClient
 

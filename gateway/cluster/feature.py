@@ -26,7 +26,8 @@ FEATURE: Final = Feature(
     access_settings=(
         *(f"cluster.{key}" for key in ("ca", "key_file", "secret_file", "public_file")),
         *(f"sites.{key}" for key in ("ca", "key_file")),
-        *(f"storage.{key}" for key in ("tls", "engine", "etcd", "nats")),  # they hold the applications
+        # these stores hold the applications' credentials
+        *(f"storage.{key}" for key in ("tls", "engine", "etcd", "nats")),
     ),
     pages=("pages:PAGES",),
     commands={
@@ -37,7 +38,7 @@ FEATURE: Final = Feature(
     command_hooks="cli.hooks:Hooks",
     services=(
         ServiceEntry(name="cache", create="cache.service:create", section="cache", reads_files=True),
-        ServiceEntry(  # after the cache, which answers requests for keys where there is one
+        ServiceEntry(  # after the cache, which handles requests for keys if it is configured
             name="cluster",
             create="embedded.service:create",
             section="cluster",

@@ -1,7 +1,7 @@
-"""`/v1/cluster/files/KEY`: files of any kind in the store of a cluster, over the socket of the state.
+"""`/v1/cluster/files/KEY`: files of any type in the cluster's store, on the control socket.
 
-`PUT` takes the body with its `Content-Type`, `GET` gives it back: `curl --unix-socket STATE/control -T x.pdf
-http://gateway/v1/cluster/files/manual/x.pdf`. Neither holds it in memory.
+`PUT` stores the body with its `Content-Type`, and `GET` returns it: `curl --unix-socket STATE/control -T
+x.pdf http://gateway/v1/cluster/files/manual/x.pdf`. Neither holds the file in memory.
 """
 
 from __future__ import annotations
@@ -23,38 +23,39 @@ from gateway.core.errors import GatewayError, StorageError
 
 T = TypeVar("T")
 TEXT: Final = "text/plain; charset=utf-8"
-WAITING_BYTES_MAX: Final = 1 << 20  # of a body, that the disk has not taken
-_DRAINED_BYTES_MAX: Final = FILE_BYTES_MAX  # of one that is refused, so that its sender reads why
+WAITING_BYTES_MAX: Final = 1 << 20  # limit on upload bytes not yet written to disk
+# bytes of a rejected upload that are read and discarded, so that the sender gets the error
+_DRAINED_BYTES_MAX: Final = FILE_BYTES_MAX
 
 
 class Files(Protocol):
-    """Contents that are here, or come from members."""
+    """File contents that are stored locally or fetched from members."""
 
     @property
     def contents(self) -> Contents:
-        """The folder."""
+        """The content directory."""
         ...
 
     @property
     def worker(self) -> Worker:
-        """For the folder."""
+        """The worker thread for operations on the content directory."""
         ...
 
     async def add(self, reference: FileReference) -> None:
-        """A new one is in the folder. Raises `GatewayError`."""
+        """Register a content that was just written to the directory. Raises `GatewayError`."""
         ...
 
     async def have(self, reference: FileReference) -> None:
-        """Have it in the folder. Raises `GatewayError`."""
+        """Ensure that a content is in the directory, fetching it if necessary. Raises `GatewayError`."""
         ...
 
     async def make_room(self) -> None:
-        """It was opened: it may go."""
+        """Evict contents if space is needed. Called once the requested file has been opened."""
         ...
 
 
 class ClusterFiles:
-    """The keys are those of a store, the contents are beside it."""
+    """Serves files whose references are keys in a store and whose contents are stored separately."""
 
     def __init__(
         self,
@@ -69,12 +70,12 @@ class ClusterFiles:
         self.files: Final = files
 
     async def download(self, request: Request) -> Answer:
-        """As `FileRequests.download`."""
+        """Return the file of a key. Implements `FileRequests.download`."""
         with _refusals():
             return await self._read(_key_of(request))
 
     def upload(self, request: Request) -> FileUpload:
-        """As `FileRequests.upload`."""
+        """Return the receiver of a key's new file. Implements `FileRequests.upload`."""
         key, length = _key_of(request), request.headers.get("content-length")
         size = None if length is None else int(length)
         try:
@@ -85,13 +86,13 @@ class ClusterFiles:
         return FileUpload(self, key, content_type, size)
 
     async def _read(self, key: str) -> Answer:
-        found = await self._execute(ClusterRequest(action="get", key=key, is_exact=True))
-        assert isinstance(found, KeyView)
-        if found.value is None:
-            raise Refused(404, f"there is no key {key}")
-        value = found.value.encode("latin-1")
+        result = await self._execute(ClusterRequest(action="get", key=key, is_exact=True))
+        assert isinstance(result, KeyView)
+        if result.value is None:
+            raise Refused(404, f"key {key} does not exist")
+        value = result.value.encode("latin-1")
         reference = FileReference.of(value)
-        age = ("Age", str(int(found.age_s)))
+        age = ("Age", str(int(result.age_s)))
         if reference is None:
             return Answer(200, value, _type_of(value), (age,))
         await self.files.have(reference)
@@ -102,7 +103,7 @@ class ClusterFiles:
         return Answer(200, b"", reference.content_type, headers, FileBody(descriptor, reference.size))
 
     async def put(self, key: str, content: NewContent, content_type: str) -> Answer:
-        """A whole content, for a key."""
+        """Store a completely received content, and set the key to its reference."""
         digest = await self.files.worker.run(content.keep)
         reference = FileReference(digest, content.size, content_type)
         await self.files.add(reference)
@@ -110,7 +111,7 @@ class ClusterFiles:
         return answer(done)
 
     async def keep(self, data: bytes, content_type: str) -> str:
-        """As `LargeValues.keep`."""
+        """Store data as a file and return its reference. Implements `LargeValues.keep`."""
         checked_size(len(data))
 
         def write() -> str:
@@ -127,7 +128,7 @@ class ClusterFiles:
         return reference.line()
 
     async def content(self, value: str) -> bytes | None:
-        """As `LargeValues.content`."""
+        """Return the content that a value refers to, or None. Implements `LargeValues.content`."""
         reference = FileReference.of(value.encode())
         if reference is None:
             return None
@@ -139,15 +140,15 @@ class ClusterFiles:
     async def _execute(self, request: ClusterRequest) -> KeyView | KeysView | Applied:
         future: asyncio.Future[KeyView | KeysView | Applied] = asyncio.get_running_loop().create_future()
 
-        def done(found: KeyView | KeysView | Applied) -> None:
+        def done(result: KeyView | KeysView | Applied) -> None:
             if not future.done():
-                future.set_result(found)
+                future.set_result(result)
 
-        def refused(code: int, why: str) -> None:
+        def on_rejected(code: int, reason: str) -> None:
             if not future.done():
-                future.set_exception(Refused(code, why))
+                future.set_exception(Refused(code, reason))
 
-        self._source.execute(request, done=done, refused=refused)
+        self._source.execute(request, done=done, refused=on_rejected)
         return await future
 
 
@@ -162,10 +163,10 @@ def _type_of(value: bytes) -> str:
 def _key_of(request: Request) -> str:
     key = request.variables["key"]
     if key.startswith("\0"):
-        raise Refused(400, "found a key of the gateway itself behind /files/, expected another one")
+        raise Refused(400, "found a key reserved for the gateway after /files/, expected a user key")
     if not 0 < len(key.encode()) <= KEY_BYTES_MAX:
         raise Refused(
-            400, f"found a key of {len(key.encode())} bytes behind /files/, expected 1 to {KEY_BYTES_MAX}"
+            400, f"found a key of {len(key.encode())} bytes after /files/, expected 1 to {KEY_BYTES_MAX}"
         )
     return key
 
@@ -183,21 +184,22 @@ def _refusals() -> Iterator[None]:
 
 
 class FileUpload:
-    """The body of one request, on its way to the disk. Implements `Upload`."""
+    """Streams the body of one request to disk. Implements `Upload`."""
 
     def __init__(self, files: ClusterFiles, key: str, content_type: str, size: int | None) -> None:
         self._files: Final = files
         self._key: Final = key
         self._content_type: Final = content_type
-        self._content: NewContent | None = None  # the thread's
-        self._waiting = 0  # bytes that the thread has not written
+        self._content: NewContent | None = None  # used only by the worker thread
+        self._waiting = 0  # bytes that the worker thread has not written yet
         self._drained = 0
         self._go_on: Callable[[], None] | None = None
         self._fault: BaseException | None = None
         try:
             files.check_key(key.encode())
         except GatewayError as error:
-            self._fault = Refused(409, str(error))  # the body is read and dropped, so the sender gets this
+            # the body is read and discarded, so that the sender gets this error
+            self._fault = Refused(409, str(error))
         else:
             self._submit(lambda: self._open(size), 0)
 
@@ -205,10 +207,11 @@ class FileUpload:
         self._content = self._files.files.contents.new(size)
 
     def add(self, data: bytes, resume: Callable[[], None]) -> bool:
-        """As `Upload.add`."""
+        """Queue a chunk for writing. Return False to pause the sender until `resume` is called."""
         if self._fault is not None:
             self._drained += len(data)
-            return self._drained < _DRAINED_BYTES_MAX  # then it hears nothing more, and is dropped
+            # beyond this, reading stops and the connection is dropped
+            return self._drained < _DRAINED_BYTES_MAX
         self._submit(lambda: self._write(data), len(data))
         if self._waiting <= WAITING_BYTES_MAX:
             return True
@@ -224,9 +227,9 @@ class FileUpload:
 
         def done(_: object) -> None:
             self._waiting -= size
-            go_on, self._go_on = self._go_on, None
-            if go_on is not None:
-                go_on()
+            resume, self._go_on = self._go_on, None
+            if resume is not None:
+                resume()
 
         def failed(error: BaseException) -> None:
             self._fault = self._fault or error
@@ -235,12 +238,12 @@ class FileUpload:
         self._files.files.worker.submit(work, done=done, failed=failed)
 
     async def finish(self) -> Answer:
-        """As `Upload.finish`."""
+        """Store the file once all chunks are written, and return the response."""
         with _refusals():
             return await self._finish()
 
     async def _finish(self) -> Answer:
-        await self._files.files.worker.run(lambda: None)  # all pieces are written
+        await self._files.files.worker.run(lambda: None)  # wait until all chunks are written
         content, self._content = self._content, None
         if self._fault is not None or content is None:
             if content is not None:
@@ -249,7 +252,7 @@ class FileUpload:
         return await self._files.put(self._key, content, self._content_type)
 
     def abort(self) -> None:
-        """As `Upload.abort`."""
+        """Discard the partial upload."""
 
         def drop() -> None:
             if self._content is not None:

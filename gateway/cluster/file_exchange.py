@@ -1,6 +1,6 @@
-"""Contents of files on their way to members, and from them.
+"""Transfers file contents to and from the members.
 
-They go in pieces that suit the line, and after each cut on from where they stood.
+The chunk size adapts to the speed of the network link, and an interrupted transfer resumes where it stopped.
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ from gateway.core.errors import StorageError
 
 T = TypeVar("T")
 PIECE_BYTES_MIN: Final = 1 << 10
-FIRST_BYTES: Final = 1 << 12  # on a line that nobody knows
-QUICK_NS: Final = 250_000_000  # a piece that was quicker is followed by a larger one …
-SLOW_NS: Final = 1_000_000_000  # … and one that was slower by a smaller one
-PATIENCE_S: Final = 15.0  # without a step forward
+FIRST_BYTES: Final = 1 << 12  # initial chunk size, while the connection's speed is unknown
+QUICK_NS: Final = 250_000_000  # a chunk that takes less time than this doubles the chunk size
+SLOW_NS: Final = 1_000_000_000  # a chunk that takes longer than this halves the chunk size
+PATIENCE_S: Final = 15.0  # timeout for a transfer that makes no progress
 AGAIN_S: Final = 0.2
 
 
 class ContentMissing(NoAnswer):
-    """A majority of the members has answered, and none of them has the content: waiting does not help."""
+    """A majority of the members responded and none of them has the content, so retrying does not help."""
 
 
 class FileExchange:
-    """With the members of one cluster."""
+    """Uploads file contents to the members of one cluster, and downloads them from there."""
 
     def __init__(
         self,
@@ -51,7 +51,7 @@ class FileExchange:
         worker: Worker,
         clock: Clock,
     ) -> None:
-        """`nodes()`: the members. `worker`: for the disk."""
+        """`nodes` returns the current members. `worker` runs the disk operations."""
         self._contents: Final = contents
         self._nodes: Final = nodes
         self._open_link: Final = open_link
@@ -61,41 +61,41 @@ class FileExchange:
         self._links: Final[dict[NodeId, Link]] = {}
         self._piece_bytes: Final[dict[NodeId, int]] = {}
         self._turns: Final[dict[NodeId, asyncio.Lock]] = {}
-        self.trouble = ""  # why a member did not answer last
+        self.trouble = ""  # why the last request to a member failed
 
     async def deliver(self, reference: FileReference) -> None:
-        """Have a content that is here on the disks of a majority. Raises `NoAnswer`, `StorageError`."""
+        """Upload a local content until a majority has it on disk. Raises `NoAnswer` or `StorageError`."""
         last, since_ns = -1, self._clock.monotonic_ns()
-        failed = set[NodeId]()  # that took nothing of it
+        failed = set[NodeId]()  # members to which an upload made no progress
         while True:
             nodes = list(self._nodes())
             replies = await asyncio.gather(
                 *[self._ask(node, KeepPiece(reference.digest, reference.size)) for node in nodes]
             )
-            held = {
+            outcomes = {
                 node: reply.outcome
                 for node, reply in zip(nodes, replies, strict=True)
                 if reply.outcome is not None and not reply.outcome.error
             }
-            complete = [node for node, outcome in held.items() if outcome.is_done]
+            complete = [node for node, outcome in outcomes.items() if outcome.is_done]
             if len(complete) > len(nodes) // 2:
                 return
-            there = sum([outcome.revision for outcome in held.values()])
-            if there > last:
-                last, since_ns = there, self._clock.monotonic_ns()
+            bytes_stored = sum([outcome.revision for outcome in outcomes.values()])
+            if bytes_stored > last:
+                last, since_ns = bytes_stored, self._clock.monotonic_ns()
             elif self._clock.monotonic_ns() - since_ns > PATIENCE_S * 1e9:
                 raise NoAnswer(
-                    f"{self._where(complete)}, a majority is needed: {self.trouble or 'no answer'}"
+                    f"{self._where(complete)}, but a majority is needed: {self.trouble or 'no response'}"
                 )
             if complete:
-                others = [node for node in held if node not in complete]
+                others = [node for node in outcomes if node not in complete]
                 await asyncio.gather(
                     *[self._ask(node, GetFromOthers(reference.digest, reference.size)) for node in others]
                 )
-            elif held:
-                failed = failed if held.keys() - failed else set()
-                best = max(held.keys() - failed, key=lambda node: held[node].revision)
-                if await self._push(best, reference, held[best].revision):
+            elif outcomes:
+                failed = failed if outcomes.keys() - failed else set()
+                best = max(outcomes.keys() - failed, key=lambda node: outcomes[node].revision)
+                if await self._push(best, reference, outcomes[best].revision):
                     continue
                 failed.add(best)
             await asyncio.sleep(AGAIN_S)
@@ -106,23 +106,27 @@ class FileExchange:
         return f"only member {names} has the file" if names else "no member has the file"
 
     async def _push(self, node: NodeId, reference: FileReference, offset: int) -> bool:
-        """Until the member has it, or does not answer any more. Whether it took anything."""
+        """Send chunks until the member has the whole content or stops responding.
+
+        Return whether any were accepted.
+        """
         first = offset
         while offset < reference.size:
             count = self._piece_bytes.get(node, FIRST_BYTES)
             data = await self._in_thread(
-                lambda at=offset, count=count: self._contents.read(reference.digest, at, count)  # type: ignore[misc]  # mypy does not infer it
+                # mypy does not infer it
+                lambda at=offset, count=count: self._contents.read(reference.digest, at, count)  # type: ignore[misc]
             )
             if not data:
-                raise StorageError(f"the content {reference.digest} is not whole here")
+                raise StorageError(f"the local copy of content {reference.digest} is incomplete")
             reply = await self._ask(node, KeepPiece(reference.digest, reference.size, offset, data))
             if reply.outcome is None or reply.outcome.error or reply.outcome.revision == offset:
-                break  # the last: it gets the content from another member already
+                break  # an unchanged offset means that it is already fetching the content from another member
             offset = reply.outcome.revision
         return offset > first
 
     async def fetch(self, reference: FileReference) -> None:
-        """Have a content here. Raises `NoAnswer`, `StorageError`."""
+        """Download a content from the members. Raises `NoAnswer` or `StorageError`."""
         content = await self._in_thread(lambda: self._contents.part(reference))
         try:
             since_ns = self._clock.monotonic_ns()
@@ -134,22 +138,23 @@ class FileExchange:
                     while content.size < reference.size and (
                         data := await self._pull(node, reference, content.size, lacking)
                     ):
-                        await self._in_thread(lambda data=data: content.add(data))  # type: ignore[misc]  # as above
+                        # as above
+                        await self._in_thread(lambda data=data: content.add(data))  # type: ignore[misc]
                 if content.size > before:
                     since_ns = self._clock.monotonic_ns()
                 elif len(lacking) == len(nodes) or (len(lacking) > len(nodes) // 2 and not content.size):
-                    raise ContentMissing("no member that is reached has the content of this file intact")
+                    raise ContentMissing("no reachable member has an intact copy of this file")
                 elif self._clock.monotonic_ns() - since_ns > PATIENCE_S * 1e9:
-                    raise NoAnswer(f"no member that is reached has the content of this file: {self.trouble}")
+                    raise NoAnswer(f"no reachable member has the content of this file: {self.trouble}")
                 else:
                     await asyncio.sleep(AGAIN_S)
-        except BaseException:  # the thread may still write to it
+        except BaseException:  # close it on the worker thread, which may still be writing to it
             self._worker.submit(content.close, done=lambda _: None, failed=lambda _: None)
             raise
         await self._in_thread(lambda: content.keep(reference.digest))
 
     async def _pull(self, node: NodeId, reference: FileReference, offset: int, lacking: set[NodeId]) -> bytes:
-        """Return the next piece, if any. A member that answers without one is added to `lacking`."""
+        """Return the next chunk, or empty bytes. A member that responds without one is added to `lacking`."""
         count = self._piece_bytes.get(node, FIRST_BYTES)
         reply = await self._ask(node, ReadPiece(reference.digest, offset, count))
         data = reply.found[0].value if reply.found else b""
@@ -157,8 +162,11 @@ class FileExchange:
             lacking.add(node)
         return data
 
-    async def _ask(self, node: NodeId, what: FileAsk) -> Reply:
-        """One thing at a time of each member, so that pieces suit the line."""
+    async def _ask(self, node: NodeId, request: FileAsk) -> Reply:
+        """Send a request to a member.
+
+        Only one is in flight per member, so that its duration can tune the chunk size.
+        """
         async with self._turns.setdefault(node, asyncio.Lock()):
             link = self._links.get(node)
             if link is None or link.is_lost:
@@ -168,13 +176,13 @@ class FileExchange:
                     return Reply(0, None, opened)
                 link = self._links[node] = opened
             before_ns = self._clock.monotonic_ns()
-            reply = await link.ask(lambda id_: Ask(id_, what))
+            reply = await link.ask(lambda id_: Ask(id_, request))
             took_ns = self._clock.monotonic_ns() - before_ns
             if reply.outcome is None or reply.outcome.error:
                 self.trouble = (
                     f"member {node}: {reply.reason or (reply.outcome.error if reply.outcome else '')}"
                 )
-            if reply.found or (isinstance(what, KeepPiece) and what.data) or link.is_lost:
+            if reply.found or (isinstance(request, KeepPiece) and request.data) or link.is_lost:
                 self._fit(node, took_ns, is_lost=link.is_lost)
             return reply
 
@@ -187,7 +195,7 @@ class FileExchange:
         self._piece_bytes[node] = size
 
     def close(self) -> None:
-        """End the connections."""
+        """Close all connections."""
         for link in self._links.values():
             link.pump.drop("done")
         self._links.clear()

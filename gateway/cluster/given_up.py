@@ -1,7 +1,7 @@
-"""Keys of which this site has given up its copy: they are not gone, they lie at other sites.
+"""Keys whose local copy this site has evicted. They still exist at other sites.
 
-A guard of their prefix says so. Whoever needs them leaves a wish in the store, and the site's agent fetches
-them and takes the guard away.
+A guard on their prefix marks them. A client that needs them puts a request in the store, and the site agent
+fetches them and removes the guard.
 """
 
 from __future__ import annotations
@@ -12,23 +12,24 @@ from typing import Final
 from gateway.cluster.guards import guard_of_prefix
 from gateway.cluster.wire.changes import Item, end_of
 
-COPIES: Final = b"\x00sites/copies/given up"  # which are, as the agent remembers it
-WANTED: Final = b"\x00sites/copies/wanted/"  # and a prefix: somebody needs these keys here
-NEEDLESS: Final = b"\x00sites/copies/needless/"  # and a prefix: the policy says that nobody does
-GIVEN_UP: Final = b"this site has given up its copy"  # begins what the guard says
+COPIES: Final = b"\x00sites/copies/given up"  # the agent's record of which copies are evicted
+WANTED: Final = b"\x00sites/copies/wanted/"  # followed by a prefix: a client needs these keys at this site
+# followed by a prefix: the policy says that these keys are not needed here
+NEEDLESS: Final = b"\x00sites/copies/needless/"
+GIVEN_UP: Final = b"this site has given up its copy"  # start of the guard text of an evicted prefix
 PREFIXES: Final = guard_of_prefix(b"")
 PREFIXES_END: Final = end_of(PREFIXES)
 
 
 def given_up(guards: Iterable[tuple[bytes, Item]], first: bytes, end: bytes = b"") -> dict[bytes, str]:
-    """Prefixes that are given up among the keys from `first` up to `end`, and what their guards say.
+    """Return the evicted prefixes that overlap the keys from `first` to `end`, with their guard texts.
 
-    `guards`: what the store has from `PREFIXES` on. Without `end`: `first` alone.
+    `guards` are the store's entries from `PREFIXES` onwards. Without `end`, only the key `first` is checked.
     """
-    found = {}
+    evicted = {}
     for guard, item in guards:
         prefix = guard[len(PREFIXES) :]
         is_touched = first.startswith(prefix) or (bool(end) and first < prefix < end)
         if is_touched and item.value.startswith(GIVEN_UP) and max(first, end) >= b"\x01":
-            found[prefix] = item.value.decode()
-    return found
+            evicted[prefix] = item.value.decode()
+    return evicted

@@ -1,6 +1,8 @@
-"""Keys that only some may change: a guard is a key itself, and who changes what it guards must check it.
+"""Guards restrict who may change a key.
 
-So an ordinary write on any member cannot slip past what one site promised to another.
+A guard is itself a key, and a transaction that changes the guarded key must check it.
+
+So an ordinary write on any member cannot bypass what one site has promised to another.
 """
 
 from __future__ import annotations
@@ -16,25 +18,30 @@ GUARDS: Final = b"\x00sites/guards/"
 GUARDS_END: Final = end_of(GUARDS)
 _KEY: Final = GUARDS + b"="
 _PREFIX: Final = GUARDS + b"*"
-_FIRST: Final = b"\x01"  # what is below are keys of our own: no prefix guards them
-LOCKED: Final = " is locked: "  # in a refusal, between the key and what its guard says
+_FIRST: Final = b"\x01"  # lower keys are internal, and no prefix guard covers them
+LOCKED: Final = " is locked: "  # separates the key from the guard text in an error message
 
 
 def guard_of(key: bytes) -> bytes:
-    """Where the guard of a key lies. Its value is text for people: by whom and why the key is locked."""
+    """Return the key of a key's guard.
+
+    The guard's value is readable text that says who locked the key and why.
+    """
     return _KEY + key
 
 
 def guard_of_prefix(prefix: bytes) -> bytes:
-    """The same for all keys that begin so; those of our own, which begin with a zero byte, excepted."""
+    """Return the key of the guard for all keys with a prefix, except internal keys, which begin with a zero
+    byte.
+    """
     return _PREFIX + prefix
 
 
 class Guards:
-    """All there are. Falsy without any."""
+    """An index of all guards in the store. It is false if there are none."""
 
     def __init__(self, guards: Iterable[bytes] = ()) -> None:
-        self._keys: Final[list[bytes]] = []  # guarded ones, in order
+        self._keys: Final[list[bytes]] = []  # the guarded keys, sorted
         self._prefixes: Final[list[bytes]] = []
         for guard in guards:
             self.add(guard)
@@ -43,39 +50,41 @@ class Guards:
         return bool(self._keys or self._prefixes)
 
     def add(self, guard: bytes) -> None:
-        """A key of `GUARDS` that is there from now on."""
+        """Add a guard, given as its key under `GUARDS`."""
         if guard.startswith(_PREFIX):
             insort(self._prefixes, guard[len(_PREFIX) :])
         else:
             insort(self._keys, guard[len(_KEY) :])
 
     def remove(self, guard: bytes) -> None:
-        """One that is there no longer."""
+        """Remove a guard, given as its key under `GUARDS`."""
         guarded = self._prefixes if guard.startswith(_PREFIX) else self._keys
         del guarded[bisect_left(guarded, guard[len(_KEY) :])]
 
     def of(self, change: Put | Delete) -> list[bytes]:
-        """The guards of what it would change."""
+        """Return the guards of the keys that a change affects."""
         first = change.key
         end = isinstance(change, Delete) and change.end
         if not end:
             is_own = first < _FIRST
-            found = [_PREFIX + prefix for prefix in self._prefixes if first.startswith(prefix) and not is_own]
+            guards = [
+                _PREFIX + prefix for prefix in self._prefixes if first.startswith(prefix) and not is_own
+            ]
             at = bisect_left(self._keys, first)
             if at < len(self._keys) and self._keys[at] == first:
-                found.append(_KEY + first)
-            return found
-        found = [
+                guards.append(_KEY + first)
+            return guards
+        guards = [
             _PREFIX + prefix
             for prefix in self._prefixes
             if (prefix or _FIRST) < end and first < end_of(prefix)
         ]
-        return found + [_KEY + key for key in self._keys if first <= key < end]
+        return guards + [_KEY + key for key in self._keys if first <= key < end]
 
     def refused_by(
         self, changes: Sequence[Put | Delete], checks: Iterable[Check]
     ) -> tuple[bytes, bytes] | None:
-        """The first key that may not be changed, and its guard: no check names it."""
+        """Return the first changed key whose guard is not among `checks`, and that guard, or None."""
         checked = {check.key for check in checks if check.revision}
         for change in changes:
             for guard in self.of(change):
@@ -85,5 +94,5 @@ class Guards:
 
 
 def refusal(key: bytes, text: bytes) -> str:
-    """For people. `text`: what the guard says."""
+    """Format the error message for a locked key. `text` is the guard's value."""
     return f"{key.decode(errors='backslashreplace')}{LOCKED}{text.decode(errors='backslashreplace')}"

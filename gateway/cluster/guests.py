@@ -1,4 +1,4 @@
-"""The name under which programs know what TLS contexts a member uses."""
+"""Exports `contexts`, which creates a member's TLS contexts, under its released module name."""
 
 from gateway.cluster.incoming import contexts
 

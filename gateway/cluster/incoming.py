@@ -1,4 +1,4 @@
-"""Whoever connects to this member: other members and clients, and who of them may."""
+"""Accepts and authenticates the connections that other members and clients open to this member."""
 
 from __future__ import annotations
 
@@ -25,11 +25,12 @@ from gateway.core.errors import RemoteProtocolError
 _log = logging.getLogger("gateway.cluster")
 
 CLIENTS_MAX: Final = 256
-MEMBERS_CONNECTIONS_MAX: Final = 32  # of 7: one for messages, one for a snapshot each, and old ones
+# for 7 members: one each for messages, one for a snapshot, and stale connections
+MEMBERS_CONNECTIONS_MAX: Final = 32
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """Who we are, and what proves it. Without TLS contexts anybody can pass for a member."""
+    """This member's identity and TLS contexts. Without TLS, anyone can impersonate a member."""
 
     cluster: str
     node: NodeId
@@ -38,57 +39,63 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 def contexts(files: TlsFiles) -> tuple[ssl.SSLContext, ssl.SSLContext]:
-    """(to connect with, to listen with). Raises `TlsFault`. Nobody here is older than TLS 1.3."""
-    made = client_context(files), server_context(files)
-    for context in made:
+    """Return the (client, server) TLS contexts, which require TLS 1.3. Raises `TlsFault`."""
+    pair = client_context(files), server_context(files)
+    for context in pair:
         context.minimum_version = ssl.TLSVersion.TLSv1_3
-    return made
+    return pair
 
 
 def name_of(cluster: str, node: NodeId) -> str:
-    """The DNS name that the certificate of a member must bear."""
+    """Return the DNS name that a member's certificate must contain."""
     return f"member-{node}.{cluster}"
 
 
 def client_name_of(cluster: str) -> str:
-    """The DNS name that the certificate of a client must bear; a member's will do as well."""
+    """Return the DNS name that a client's certificate must contain.
+
+    A member's certificate is accepted too.
+    """
     return f"client.{cluster}"
 
 
 class MessageReceiver(Protocol):
-    """Who gets what members say."""
+    """The handler of everything that arrives on incoming connections."""
 
     def receive(self, sender: NodeId, messages: tuple[tuple[int, bytes], ...]) -> None:
-        """Messages of a member."""
+        """Handle messages from a member."""
         ...
 
     def hear(self, sender: NodeId, condition: Condition) -> None:
-        """How a member is."""
+        """Handle a member's condition report."""
         ...
 
-    def receive_snapshot(self, received: SnapshotReceived, taken: Callable[[], None]) -> None:
-        """A snapshot of a member; `taken` once it is durable."""
+    def receive_snapshot(self, received: SnapshotReceived, on_stored: Callable[[], None]) -> None:
+        """Handle a snapshot from a member, and call `on_stored` once it is durable."""
         ...
 
-    def receive_asks(self, asks: tuple[Ask, ...], reply: Callable[[Reply], None]) -> None:
-        """What a client wants; `reply` is called once for each."""
+    def receive_asks(self, requests: tuple[Ask, ...], reply: Callable[[Reply], None]) -> None:
+        """Handle client requests, and call `reply` once for each."""
         ...
 
     def leader(self) -> NodeId:
-        """Who leads, as far as is known."""
+        """Return the current leader, as far as it is known."""
         ...
 
     def forgot(self, sender: NodeId) -> None:
-        """A member has forgotten what it promised, as we remember: it is to hear so."""
+        """Handle a member that our records show to have lost its state. It must be notified."""
         ...
 
     def reminded(self, by: NodeId, reason: str) -> None:
-        """What we have forgotten, as another member remembers; empty for nothing."""
+        """Handle another member's report of state that this member has lost.
+
+        `reason` is empty if there is none.
+        """
         ...
 
 
 class IncomingConnections:
-    """Listens for them. `known`: members that may come."""
+    """The listener for members and clients. `known` holds the members that may connect."""
 
     def __init__(
         self,
@@ -100,14 +107,14 @@ class IncomingConnections:
         memory: MemoryCheck,
         clock: Clock,
     ) -> None:
-        """`host`, `port`: where to listen."""
+        """Create the listener for `host` and `port`."""
         self.identity: Final = identity
         self.household: Final = household
         self.memory: Final = memory
-        self.forgetful: Final[dict[NodeId, str]] = {}  # members that may not take part, and what they lack
+        self.forgetful: Final[dict[NodeId, str]] = {}  # members rejected for lost state, and what they lack
         self.known: set[NodeId] = set()
         self.clients = 0
-        self.answered: Final[set[Connection]] = set()  # with something to send
+        self.answered: Final[set[Connection]] = set()  # connections with responses to send
         self.clock: Final = clock
         self.listener: Final = Listener(
             "cluster",
@@ -123,7 +130,9 @@ class IncomingConnections:
         )
 
     def admit(self) -> Pump:
-        """For a client on this machine, whom its user proves instead of a certificate."""
+        """Create a connection for a local client, which is authenticated by its system user instead of a
+        certificate.
+        """
         peer = Peer("local", 0, names=(client_name_of(self.identity.cluster),))
         connection = Connection(peer, self.clock.monotonic_ns())
         loop, incoming = asyncio.get_running_loop(), _IncomingConnection(self, connection)
@@ -132,43 +141,52 @@ class IncomingConnections:
         return pump
 
     def flush(self) -> None:
-        """Send the answers that came up: one frame for each client."""
+        """Send the pending responses, in one frame per client."""
         for connection in self.answered:
             connection.flush()
         self.answered.clear()
 
     def judge(self, hello: Hello | Greeting, names: Sequence[str]) -> str:
-        """Why somebody is refused; empty where he is welcome. `names`: those in his certificate."""
+        """Return why a peer is rejected, or an empty string if it is accepted.
+
+        `names` are from its certificate.
+        """
         identity = self.identity
         if hello.cluster != identity.cluster:
             return f"found cluster {hello.cluster!r}, expected {identity.cluster!r}"
         if isinstance(hello, Greeting):
             if self.clients >= CLIENTS_MAX:
-                return f"{CLIENTS_MAX} clients are here already"
+                return f"too many clients: the limit is {CLIENTS_MAX}"
             name = client_name_of(identity.cluster)
             is_member = any(name_of(identity.cluster, node) in names for node in self.known)
             return "" if identity.server is None or is_member else _not_for(name, names)
         if hello.to != identity.node:
-            return f"found a call for member {hello.to}, this is member {identity.node}"
-        unproven = "" if identity.server is None else _not_for(name_of(hello.cluster, hello.sender), names)
-        if not unproven and (reason := self.memory.judge_origin(hello)):
-            return reason  # also to an old member that the restored cluster's configuration omits
+            return f"found a connection for member {hello.to}, but this is member {identity.node}"
+        certificate_error = (
+            "" if identity.server is None else _not_for(name_of(hello.cluster, hello.sender), names)
+        )
+        if not certificate_error and (reason := self.memory.judge_origin(hello)):
+            return reason  # also sent to an old member that the restored cluster's configuration omits
         if hello.sender == identity.node or hello.sender not in self.known:
-            return f"member {hello.sender} is not known here"
-        if unproven:
-            return unproven
+            return f"unknown member {hello.sender}"
+        if certificate_error:
+            return certificate_error
         if self.memory.is_premature(hello):
-            return f"member {identity.node} is joining, and member {hello.sender} takes no part now"
+            return f"member {identity.node} is joining, and member {hello.sender} is not participating yet"
         self.memory.learn_origin(hello, self.known - {identity.node})
         return self._judge_memory(hello)
 
     def _judge_memory(self, hello: Hello) -> str:
-        """Whoever has forgotten what he promised takes no part: he, or this member."""
-        sender, own = hello.sender, self.identity.node
+        """Return a rejection reason if the peer or this member has lost acknowledged state, or an empty
+        string.
+        """
+        sender, local_node = hello.sender, self.identity.node
         reason = self.memory.own_loss(hello)
         self.household.reminded(sender, reason)
         if reason:
-            return f"member {own} is not the one that member {sender} remembers: {reason}"
+            return (
+                f"member {local_node} does not have the state that member {sender} recorded for it: {reason}"
+            )
         reason = self.memory.judge(hello)
         if not reason:
             self.forgetful.pop(sender, None)
@@ -177,15 +195,14 @@ class IncomingConnections:
             self.forgetful[sender] = reason
             self.household.forgot(sender)
             _log.error(
-                "a member has forgotten what it promised, and is refused: remove it, and join it under a new"
-                " number",
+                "rejected a member that has lost its state: remove it, and rejoin it under a new number",
                 extra={"member": sender, "reason": reason},
             )
         return f"member {sender} {FORGOTTEN}: {reason}"
 
 
 class _IncomingConnection:
-    """A connection to us. An `Owner`."""
+    """One incoming connection. Implements `Owner`."""
 
     def __init__(self, incoming: IncomingConnections, connection: Connection) -> None:
         self._incoming: Final = incoming
@@ -206,23 +223,24 @@ class _IncomingConnection:
         return reason
 
     def link_up(self) -> None:
-        """They speak first."""
+        """Do nothing, because the peer sends first."""
 
     def link_events(self, events: list[Event]) -> None:
-        """What a member or a client says."""
-        household = self._incoming.household
+        """Dispatch the events from a member or a client."""
+        receiver = self._incoming.household
         for event in events:
             if isinstance(event, Received):
                 if self._hello is None or not self._incoming.memory.hear(self._hello, event.records):
-                    raise RemoteProtocolError(f"member {event.sender} was started again, or runs twice")
+                    raise RemoteProtocolError(f"member {event.sender} was restarted or is running twice")
                 if event.condition is not None:
-                    self._incoming.forgetful.pop(event.sender, None)  # only a copy of it was refused
-                    household.hear(event.sender, event.condition)
-                household.receive(event.sender, event.messages)
+                    # the rejected peer was only a copy of this member
+                    self._incoming.forgetful.pop(event.sender, None)
+                    receiver.hear(event.sender, event.condition)
+                receiver.receive(event.sender, event.messages)
             elif isinstance(event, Asked):
-                household.receive_asks(event.asks, self._reply)
+                receiver.receive_asks(event.asks, self._reply)
             elif isinstance(event, SnapshotReceived):
-                household.receive_snapshot(event, self._taken)
+                receiver.receive_snapshot(event, self._taken)
 
     def _reply(self, reply: Reply) -> None:
         self.session.reply(reply)
@@ -241,15 +259,15 @@ class _IncomingConnection:
         return Phase.ANSWERING if self.session.is_busy else Phase.IDLE
 
     def link_closing(self) -> None:
-        """Nothing to say."""
+        """Do nothing, because the protocol has no closing message."""
 
-    def link_down(self, reason: str) -> None:  # noqa: ARG002 - they come again
-        """Room for another client."""
+    def link_down(self, reason: str) -> None:  # noqa: ARG002 - peers reconnect
+        """Release the client's slot."""
         self._incoming.clients -= self._is_client
 
 
 def _not_for(name: str, names: Sequence[str]) -> str:
-    """What is wrong with a certificate for `names`; empty where nothing is."""
+    """Return an error message if `name` is not among a certificate's `names`, or an empty string."""
     if name in names:
         return ""
-    return f"found a certificate for {', '.join(names) or 'nobody'}, expected {name}"
+    return f"found a certificate for {', '.join(names) or 'no name'}, expected {name}"

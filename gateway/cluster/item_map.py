@@ -18,10 +18,10 @@ import msgspec
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.item_maps import map_header
 
-LEAF_KEYS: Final = 48  # a leaf with more is split …
-LEAF_BYTES: Final = 8 << 10  # … and so is a larger one, unless it has a single key
-CACHE_BYTES: Final = 2 << 20  # of recently used entries that are kept as objects
-_OBJECT_BYTES: Final = 200  # about, in addition to key and value
+LEAF_KEYS: Final = 48  # a leaf with more keys is split
+LEAF_BYTES: Final = 8 << 10  # a larger leaf is split, unless it has a single key
+CACHE_BYTES: Final = 2 << 20  # memory for recently used entries that are kept as objects
+_OBJECT_BYTES: Final = 200  # approximate overhead of a cached entry, in addition to key and value
 _PIECE_BYTES: Final = 1 << 20
 _BIN8: Final = 0xC4  # the header of a key below 256 bytes; longer ones have a length of two bytes
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -33,7 +33,7 @@ class _Leaf(msgspec.Struct, frozen=True, gc=False):
     """Consecutive entries. It is never changed, so copies of a map share it."""
 
     data: bytes  # each key followed by its item
-    sizes: array[int]  # of each entry in `data`
+    sizes: array[int]  # the size of each entry in `data`
 
     def key_at(self, offset: int) -> bytes:
         data = self.data
@@ -97,7 +97,7 @@ class ItemMap(Mapping[bytes, Item]):
         while not end or first < end:
             index = bisect_right(
                 self._bounds, first
-            )  # again for each leaf: the caller's reads may split some
+            )  # search again for each leaf, because the caller's reads may split leaves
             leaf = self._leaves[index - 1]
             following = self._bounds[index] if index < len(self._bounds) else None
             is_last = following is None or b"" < end <= following
@@ -157,7 +157,7 @@ class ItemMap(Mapping[bytes, Item]):
         return other
 
     def encode(self) -> Iterator[bytes]:
-        """Return the pieces of one MessagePack map with the present entries; any thread may consume them."""
+        """Return the current entries as chunks of one MessagePack map. Any thread may consume them."""
         self._flush()
         return _pieces(self._count, self._leaves[::-1])
 
@@ -207,17 +207,17 @@ class ItemMap(Mapping[bytes, Item]):
 
 
 def _pieces(count: int, reversed_leaves: list[_Leaf]) -> Iterator[bytes]:
-    piece = bytearray(map_header(count))
+    chunk = bytearray(map_header(count))
     while reversed_leaves:
-        piece += reversed_leaves.pop().data  # frees a leaf that the map has replaced meanwhile
-        if len(piece) >= _PIECE_BYTES:
-            yield bytes(piece)
-            piece.clear()
-    yield bytes(piece)
+        chunk += reversed_leaves.pop().data  # frees a leaf that the map has replaced meanwhile
+        if len(chunk) >= _PIECE_BYTES:
+            yield bytes(chunk)
+            chunk.clear()
+    yield bytes(chunk)
 
 
 class InsertionOrderItems:
-    """The same operations for a store that must encode its entries in the order of their creation.
+    """A replacement for `ItemMap` that encodes its entries in the order of their creation.
 
     PBFT members compare the hashes of their snapshots, also with members of older releases, which use this
     order. It suits small stores only, as PBFT's frequent checkpoints do.
@@ -231,33 +231,33 @@ class InsertionOrderItems:
         return len(self._keys)
 
     def get(self, key: bytes) -> Item | None:
-        """As `ItemMap.get`."""
+        """Return the item of a key, or None."""
         return self._items.get(key)
 
     def range(self, first: bytes, end: bytes = b"") -> Iterator[tuple[bytes, Item]]:
-        """As `ItemMap.range`."""
+        """Yield the entries from `first` up to but excluding `end` (empty: to the last), in key order."""
         keys = self._keys
         for at in range(bisect_left(keys, first), bisect_left(keys, end) if end else len(keys)):
             yield keys[at], self._items[keys[at]]
 
     def put(self, key: bytes, item: Item) -> None:
-        """As `ItemMap.put`."""
+        """Add or replace an entry."""
         if key not in self._items:
             insort(self._keys, key)
         self._items[key] = item
 
     def remove(self, key: bytes) -> Item | None:
-        """As `ItemMap.remove`."""
+        """Remove an entry and return its item, or None if there is none."""
         if key in self._items:
             del self._keys[bisect_left(self._keys, key)]
         return self._items.pop(key, None)
 
     def extend(self, items: Mapping[bytes, Item]) -> None:
-        """As `ItemMap.extend`."""
+        """Add or replace several entries."""
         self._keys.extend(key for key in items if key not in self._items)
         self._keys.sort()
         self._items.update(items)
 
     def encode(self) -> Iterator[bytes]:
-        """As `ItemMap.encode`."""
+        """Return the entries as one MessagePack map, in the order of their creation."""
         return iter((_encode(self._items),))

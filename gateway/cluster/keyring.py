@@ -1,13 +1,14 @@
-"""The keys of members that do not trust each other, out of two files. Implements `Keys`.
+"""The cryptographic keys of PBFT members, read from two files. Implements `Keys`.
 
-Each member and client has a secret file, which never leaves its machine, and a line in a file of public keys,
+Each member and client has a secret file, which never leaves its machine, and a line in the public key file,
 which is the same everywhere:
 
     member-1 ed25519:BASE64 x25519:BASE64
     client-recipes ed25519:BASE64 x25519:BASE64
 
-Signatures are Ed25519. The code between two members is an HMAC-SHA256 under a key that X25519 gives them and
-nobody else, of a text that names both, in this order. All of it holds for one group of one cluster only.
+Signatures are Ed25519. The authentication code between two members is an HMAC-SHA256 of the sender, the
+receiver and the message, under a key that only they can derive with X25519. Signatures and codes are valid
+for one group of one cluster only.
 """
 
 from __future__ import annotations
@@ -33,14 +34,14 @@ from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.core.errors import ConfigError
 
 CODE_BYTES: Final = 16
-_CLIENT: Final = 1 << 62  # clients' numbers are above it, members' below
+_CLIENT: Final = 1 << 62  # client IDs are above this, member IDs below
 _WHO: Final = r"(member-[1-9]\d{0,9}|client-[\w.-]{1,64})"
 _LINE: Final = re.compile(rf"{_WHO} ed25519:(\S+) x25519:(\S+)", re.ASCII)
 _EXPECTED: Final = "member-NUMBER or client-NAME, ed25519:KEY and x25519:KEY"
 
 
 class Secret(msgspec.Struct, frozen=True):
-    """What only its owner has."""
+    """The private keys of one member or client."""
 
     name: str
     signing: bytes
@@ -48,7 +49,7 @@ class Secret(msgspec.Struct, frozen=True):
 
     @classmethod
     def make(cls, name: str) -> Secret:
-        """A new one."""
+        """Generate new private keys."""
         return cls(
             name,
             Ed25519PrivateKey.generate().private_bytes_raw(),
@@ -56,11 +57,11 @@ class Secret(msgspec.Struct, frozen=True):
         )
 
     def line(self) -> str:
-        """As its file has it."""
+        """Return the line for the secret file."""
         return _line(self.name, self.signing, self.agreeing)
 
     def public_line(self) -> str:
-        """What others may know: a line of the file of public keys."""
+        """Return the line for the public key file."""
         return _line(
             self.name,
             Ed25519PrivateKey.from_private_bytes(self.signing).public_key().public_bytes_raw(),
@@ -69,22 +70,22 @@ class Secret(msgspec.Struct, frozen=True):
 
 
 def is_name(name: str) -> bool:
-    """Whether somebody can be called so."""
+    """Return whether a string is a valid member or client name."""
     return re.fullmatch(_WHO, name, re.ASCII) is not None
 
 
 def public_line(name: str, keys: tuple[bytes, bytes]) -> str:
-    """As the file of public keys has it."""
+    """Format a line of the public key file."""
     return _line(name, *keys)
 
 
 def name_of_member(number: NodeId) -> str:
-    """As it stands in both files."""
+    """Return a member's name in the key files."""
     return f"member-{number}"
 
 
 def number_of(name: str) -> int:
-    """What stands for somebody in messages: a member's own number; a client's follows from its name."""
+    """Return the ID used in messages: a member's number, or a hash of a client's name."""
     kind, _, rest = name.partition("-")
     if kind == "member":
         return int(rest)
@@ -92,26 +93,28 @@ def number_of(name: str) -> int:
 
 
 def read_secret(path: Path) -> Secret:
-    """Raises `ConfigError`."""
-    found = _read(path)
-    if len(found) != 1:
-        raise ConfigError(f"{path}: found {len(found)} keys, expected one: `gateway cluster key` makes it")
-    ((name, (signing, agreeing)),) = found.items()
+    """Read a secret file. Raises `ConfigError`."""
+    keys_by_name = _read(path)
+    if len(keys_by_name) != 1:
+        raise ConfigError(
+            f"{path}: found {len(keys_by_name)} keys, expected one: create it with `gateway cluster key`"
+        )
+    ((name, (signing, agreeing)),) = keys_by_name.items()
     return Secret(name, signing, agreeing)
 
 
 def read_public(path: Path) -> Mapping[str, tuple[bytes, bytes]]:
-    """Names, and the keys for signatures and codes. Raises `ConfigError`."""
+    """Read a public key file, and return the signing and key agreement keys by name. Raises `ConfigError`."""
     return _read(path)
 
 
 class Keyring:
-    """One owner's keys in one group."""
+    """The keys that one member or client uses in one group."""
 
     def __init__(
         self, secret: Secret, public: Mapping[str, tuple[bytes, bytes]], *, cluster: str, group: int
     ) -> None:
-        """`public`: as `read_public` gives it. Raises `ConfigError`."""
+        """`public` is the result of `read_public`. Raises `ConfigError`."""
         self._context: Final = f"{cluster}/{group}\0".encode()
         self._own: Final = number_of(secret.name)
         self._signing: Final = Ed25519PrivateKey.from_private_bytes(secret.signing)
@@ -121,10 +124,17 @@ class Keyring:
         self.learn(public)
 
     def learn(self, public: Mapping[str, tuple[bytes, bytes]]) -> None:
-        """Others came; a key that is known stays as it is. Raises `ConfigError`."""
+        """Add the public keys of new members and clients.
+
+        Existing keys are not replaced. Raises `ConfigError`.
+        """
         new = {number_of(name): name for name in public if number_of(name) not in self._signers}
-        codes = {who: self._agree(name, public[name][1]) for who, name in new.items() if who != self._own}
-        signers = {who: Ed25519PublicKey.from_public_bytes(public[name][0]) for who, name in new.items()}
+        codes = {
+            number: self._agree(name, public[name][1]) for number, name in new.items() if number != self._own
+        }
+        signers = {
+            number: Ed25519PublicKey.from_public_bytes(public[name][0]) for number, name in new.items()
+        }
         self._between.update(codes)
         self._signers.update(signers)
 
@@ -132,7 +142,7 @@ class Keyring:
         try:
             shared = self._agreeing.exchange(X25519PublicKey.from_public_bytes(other))
         except ValueError as error:
-            raise ConfigError(f"the x25519 key of {name} is none: {error}") from error
+            raise ConfigError(f"the x25519 key of {name} is invalid: {error}") from error
         return HKDF(algorithm=SHA256(), length=32, salt=None, info=self._context).derive(shared)
 
     def _code(self, sender: NodeId, to: NodeId, key: bytes, body: bytes) -> bytes:
@@ -140,21 +150,21 @@ class Keyring:
         return hmac.digest(key, text, "sha256")[:CODE_BYTES]
 
     def code(self, to: NodeId, body: bytes) -> bytes:
-        """As `Keys.code`."""
+        """Return the authentication code of a message to another member."""
         return self._code(self._own, to, self._between[to], body)
 
     def is_code(self, sender: NodeId, body: bytes, code: bytes) -> bool:
-        """As `Keys.is_code`."""
+        """Return whether an authentication code from `sender` is valid."""
         key = self._between.get(sender)
         return key is not None and hmac.compare_digest(code, self._code(sender, self._own, key, body))
 
     def sign(self, body: bytes) -> bytes:
-        """As `Keys.sign`."""
+        """Return the signature of a message."""
         return self._signing.sign(self._context + body)
 
-    def is_signature(self, who: int, body: bytes, signature: bytes) -> bool:
-        """As `Keys.is_signature`."""
-        signer = self._signers.get(who)
+    def is_signature(self, signer_id: int, body: bytes, signature: bytes) -> bool:
+        """Return whether a signature is valid for the given member or client."""
+        signer = self._signers.get(signer_id)
         if signer is None:
             return False
         try:
@@ -169,28 +179,28 @@ def _line(name: str, signing: bytes, agreeing: bytes) -> str:
 
 
 def _read(path: Path) -> dict[str, tuple[bytes, bytes]]:
-    """Lines of names and keys; `#` begins a comment."""
+    """Parse a key file with one name and its keys per line. `#` starts a comment."""
     try:
         text = read_whole(path, SECRET_BYTES_MAX).decode()
     except (OSError, UnicodeDecodeError) as error:
-        raise ConfigError(f"{path}: cannot be read: {error}") from error
-    found: dict[str, tuple[bytes, bytes]] = {}
+        raise ConfigError(f"cannot read {path}: {error}") from error
+    keys_by_name: dict[str, tuple[bytes, bytes]] = {}
     for number, line in enumerate(text.splitlines(), 1):
-        words = line.partition("#")[0].strip()
-        if not words:
+        content = line.partition("#")[0].strip()
+        if not content:
             continue
-        match = _LINE.fullmatch(words)
+        match = _LINE.fullmatch(content)
         keys = None if match is None else (_key(match[2]), _key(match[3]))
         if match is None or keys is None or b"" in keys:
-            raise ConfigError(f"{path}:{number}: found something else, expected {_EXPECTED}")
-        if match[1] in found:
-            raise ConfigError(f"{path}:{number}: found {match[1]} twice, expected one line for each")
-        found[match[1]] = keys
-    return found
+            raise ConfigError(f"{path}:{number}: found an invalid line, expected {_EXPECTED}")
+        if match[1] in keys_by_name:
+            raise ConfigError(f"{path}:{number}: found {match[1]} twice, expected one line per name")
+        keys_by_name[match[1]] = keys
+    return keys_by_name
 
 
 def _key(text: str) -> bytes:
-    """32 bytes; empty for anything else."""
+    """Decode a 32-byte key from Base64. Return empty bytes if it is invalid."""
     try:
         key = base64.b64decode(text, validate=True)
     except binascii.Error:

@@ -1,4 +1,6 @@
-"""Keys that go when their client does: a lease that is renewed for as long as its block lasts."""
+"""A client's lease: it is renewed while its `async with` block runs, and its keys are deleted
+when it ends.
+"""
 
 from __future__ import annotations
 
@@ -13,27 +15,33 @@ from gateway.cluster.wire.commands import Grant, Operation, Outcome, Renew, Revo
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
-_RENEWALS: Final = 3  # in the time that it lasts: two may fail
+_RENEWALS: Final = 3  # renewals per TTL, so that two may fail
 
 
 class Lease:
-    """`async with` it. Its keys go with the end of the block, or when nothing is heard for its time."""
+    """A lease, used with `async with`.
+
+    Its keys are deleted when the block ends, or when it is not renewed within its TTL.
+    """
 
     def __init__(
         self, ttl_s: float, change: Callable[[Operation], Awaitable[Outcome]], *, clock: Clock
     ) -> None:
-        """`ttl_s`: seconds; `change`: as `ClusterClient.change`."""
+        """`ttl_s` is the time to live in seconds.
+
+        `change` applies an operation, like `ClusterClient.change`.
+        """
         self._ttl_s: Final = ttl_s
         self._change: Final = change
         self._clock: Final = clock
         self._keeper: Final = Supervisor()
         self._until_ns = 0
-        self.number = 0  # for `Put`
-        self.ended = ""  # why it did, before the block
+        self.number = 0  # the lease ID for `Put`
+        self.ended = ""  # why the lease ended before the end of the block
 
     @property
     def is_held(self) -> bool:
-        """Whether it lasts for certain; with pbft, as far as members' clocks agree."""
+        """Whether the lease is certain to exist. With pbft, this depends on the members' clocks agreeing."""
         return not self.ended and self._clock.monotonic_ns() < self._until_ns
 
     async def __aenter__(self) -> Self:
@@ -45,15 +53,18 @@ class Lease:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._keeper.__aexit__(None, None, None)  # what went wrong in the block goes on as it is
+        await self._keeper.__aexit__(None, None, None)  # let an exception from the block propagate unchanged
         if kind is None and not self.ended:
             await self._change(Revoke(self.number))
 
     async def _last(self, operation: Grant | Renew) -> Outcome:
-        """Members count from when they hear of it, which is later than now."""
-        asked_ns = self._clock.monotonic_ns()
+        """Grant or renew the lease.
+
+        The local expiry counts from now, so it is earlier than the members' expiry.
+        """
+        requested_ns = self._clock.monotonic_ns()
         outcome = await self._change(operation)
-        self._until_ns = asked_ns + int(self._ttl_s * 1e9)
+        self._until_ns = requested_ns + int(self._ttl_s * 1e9)
         return outcome
 
     async def _keep(self) -> None:
@@ -62,6 +73,6 @@ class Lease:
             try:
                 await self._last(Renew(self.number))
             except NoAnswer:
-                continue  # it may last still: the next answer says so
+                continue  # the lease may still exist; the next renewal will show
             except GatewayError as error:
                 self.ended = str(error)

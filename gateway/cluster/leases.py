@@ -1,4 +1,4 @@
-"""When leases run out, by the clock of whoever ends them."""
+"""Tracks when leases expire, by the clock of the member that revokes them."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from gateway.cluster.asked_writes import is_for_agent
 from gateway.cluster.store import Lease, Store
 from gateway.cluster.wire.commands import Put, Revoke
 
-# And a lease's number. It goes with that lease, and its value is empty once the site's agent has answered.
+# Key prefix, followed by a lease ID. The key is deleted with that lease, and its value is empty once the site
+# agent has responded.
 ENDING: Final = b"\x00sites/ending/"
-RETRY_NS: Final = 250_000_000  # until a lease that waits for the agent is checked again
+RETRY_NS: Final = 250_000_000  # interval for rechecking a lease that waits for the agent
 
 
 def ending_key(lease: int) -> bytes:
@@ -20,22 +21,24 @@ def ending_key(lease: int) -> bytes:
 
 
 def request_detach(lease: int) -> Put:
-    """Ask the site's agent to detach the guarded keys of a lease, and to delete them when it has ended."""
+    """Return the request for the site agent to detach the guarded keys of a lease, and to delete them when it
+    has ended.
+    """
     return Put(ending_key(lease), b"detach", lease)
 
 
 class Leases:
-    """Those that this member looks after."""
+    """The expiry times of the leases that this member monitors."""
 
     def __init__(self) -> None:
-        self._known: Final[dict[int, tuple[int, int]]] = {}  # lease → (renewals, until)
+        self._known: Final[dict[int, tuple[int, int]]] = {}  # lease → (renewal count, deadline)
 
     def forget(self) -> None:
-        """Another one does."""
+        """Discard all deadlines, because another member now monitors the leases."""
         self._known.clear()
 
     def ended(self, leases: Mapping[int, Lease], now_ns: int) -> Iterator[Revoke]:
-        """An entry of the log ends each, and says how often it was renewed when its time was over."""
+        """Yield a `Revoke` for each expired lease, with its renewal count at the time of expiry."""
         for number in self._known.keys() - leases.keys():
             del self._known[number]
         for number, granted in leases.items():
@@ -43,12 +46,14 @@ class Leases:
             if renewals != granted.renewals:
                 self._known[number] = (granted.renewals, now_ns + granted.ttl_ms * 1_000_000)
             elif now_ns >= until_ns:
-                again_ns = now_ns + granted.ttl_ms * 1_000_000  # in case this one is lost
-                self._known[number] = (renewals, again_ns)
+                retry_ns = now_ns + granted.ttl_ms * 1_000_000  # retry then, in case this revocation is lost
+                self._known[number] = (renewals, retry_ns)
                 yield Revoke(number, renewals)
 
     def due(self, store: Store, now_ns: int) -> Iterator[Revoke | Put]:
-        """Yield what `ended` does, but first ask the site's agent for keys that only it may delete."""
+        """Yield the revocations of `ended`, or first a detach request if a lease has keys that only the site
+        agent may delete.
+        """
         for revoke in self.ended(store.leases(), now_ns):
             number = revoke.lease
             if not is_for_agent(store.revoke_refusal(number)):

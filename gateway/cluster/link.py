@@ -21,31 +21,33 @@ from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
 CONNECT_S: Final = 2.0
-SILENCE_NS: Final = 6_000_000_000  # a member that lives answers after 5 s, if only that it does not know
+# response timeout; a live member responds within 5 s, even if only that the outcome is unknown
+SILENCE_NS: Final = 6_000_000_000
 _LOST: Final = "the connection was lost"
 MakeAsk: TypeAlias = Callable[[int], Ask]
-"""What is asked, with the id that it gets."""
+"""A function that builds a request with the given ID."""
 
 
 class NoAnswer(GatewayError):
-    """Nobody answered in time: what was asked may have happened, or happen still."""
+    """No member responded in time. The request may have been applied, or may still be."""
 
     def __init__(self, text: str, *, may_have_happened: bool = True) -> None:
-        """`may_have_happened`: False where no member has heard of it."""
+        """`may_have_happened` is False if no member received the request."""
         super().__init__(text)
         self.may_have_happened: Final = may_have_happened
 
 
 class Link:
-    """One connection. An `Owner`."""
+    """A connection to one member. Implements `Owner`."""
 
     def __init__(self, cluster: str, clock: Clock, *, gather_s: float = 0.0) -> None:
-        """`gather_s`: how long a write waits for those of others at most, see `AskBatch`."""
+        """`gather_s` is the longest time that a write is delayed for batching; see `AskBatch`."""
         loop = asyncio.get_running_loop()
         self.session: Final = ClientSession(cluster)
         self.leader = NOBODY
         self.is_lost = False
-        self.greeted: Final[asyncio.Future[str]] = loop.create_future()  # why not; empty: welcome
+        # the rejection reason, or empty if accepted
+        self.greeted: Final[asyncio.Future[str]] = loop.create_future()
         self.pump: Final = Pump(self, clock=clock, loop=loop, traffic=Traffic())
         self._loop: Final = loop
         self._clock: Final = clock
@@ -54,24 +56,27 @@ class Link:
         self._waiting: dict[int, asyncio.Future[Reply]] = {}
         self._batch: Final = AskBatch(self._send, wait_s=gather_s, loop=loop)
 
-    async def ask(self, ask: MakeAsk) -> Reply:
-        """The answer; not known where the link is lost before."""
+    async def ask(self, make_request: MakeAsk) -> Reply:
+        """Send a request and return the reply.
+
+        If the connection is lost first, the reply's outcome is unknown.
+        """
         if self.is_lost:
             return Reply(0, None, _LOST)
-        is_answer_due = len(self._waiting) > len(self._batch)
+        is_response_due = len(self._waiting) > len(self._batch)
         id_, waiting = self._await_reply()
-        self._batch.add(ask(id_), is_answer_due=is_answer_due)
+        self._batch.add(make_request(id_), is_answer_due=is_response_due)
         try:
             return await waiting
         finally:
             self._waiting.pop(id_, None)
 
-    async def ask_each(self, asks: Sequence[MakeAsk]) -> list[Reply]:
-        """As `ask`, for many that go in one frame, at once."""
+    async def ask_each(self, requests: Sequence[MakeAsk]) -> list[Reply]:
+        """Send several requests in one frame immediately, and return their replies."""
         if self.is_lost:
-            return [Reply(0, None, _LOST)] * len(asks)
-        waiting = [self._await_reply() for _ in asks]
-        self._send([ask(id_) for ask, (id_, _) in zip(asks, waiting, strict=True)])
+            return [Reply(0, None, _LOST)] * len(requests)
+        waiting = [self._await_reply() for _ in requests]
+        self._send([make_request(id_) for make_request, (id_, _) in zip(requests, waiting, strict=True)])
         try:
             return [await reply for _, reply in waiting]
         finally:
@@ -79,24 +84,24 @@ class Link:
                 self._waiting.pop(id_, None)
 
     def _await_reply(self) -> tuple[int, asyncio.Future[Reply]]:
-        """To the next question, and the id for that."""
+        """Allocate a request ID, and return it with the future for its reply."""
         if not self._waiting:
             self._alarm.set(self._clock.monotonic_ns() + SILENCE_NS)
         self._next_id += 1
         waiting = self._waiting[self._next_id] = self._loop.create_future()
         return self._next_id, waiting
 
-    def _send(self, asks: list[Ask]) -> None:
-        for ask in asks:
-            self.session.ask(ask)
+    def _send(self, requests: list[Ask]) -> None:
+        for request in requests:
+            self.session.ask(request)
         self.pump.wake()
 
     def link_up(self) -> None:
-        """Greet."""
+        """Send the handshake."""
         self.session.connect()
 
     def link_events(self, events: list[Event]) -> None:
-        """A welcome, then answers."""
+        """Handle the handshake response and the replies."""
         self._alarm.set(self._clock.monotonic_ns() + SILENCE_NS)
         for event in events:
             if isinstance(event, Answered):
@@ -111,20 +116,20 @@ class Link:
                 self.leader = event.leader
                 self._end_greeting("")
 
-    def _end_greeting(self, refusal: str) -> None:
+    def _end_greeting(self, rejection: str) -> None:
         if not self.greeted.done():
-            self.greeted.set_result(refusal)
+            self.greeted.set_result(rejection)
 
-    def _on_silence(self, now_ns: int) -> None:  # noqa: ARG002 - as `DeadlineTimer` calls it
-        """A machine that stands still, or is cut off, closes no connection."""
+    def _on_silence(self, now_ns: int) -> None:  # noqa: ARG002 - timer callback
+        """Drop the connection on timeout, because a frozen or disconnected machine does not close it."""
         if self._waiting:
-            self.pump.drop(f"not a word for {SILENCE_NS / 1e9:g} s")
+            self.pump.drop(f"no response for {SILENCE_NS / 1e9:g} s")
 
     def link_closing(self) -> None:
-        """Nothing to say."""
+        """Do nothing, because the protocol has no closing message."""
 
     def link_down(self, reason: str) -> None:
-        """Nobody knows what became of what was asked."""
+        """Complete all pending requests with an unknown outcome."""
         self.is_lost = True
         self._alarm.cancel()
         self._batch.cancel()
@@ -142,22 +147,22 @@ async def open_link(
     clock: Clock,
     tls: ssl.SSLContext | None,
 ) -> Link | str:
-    """Connected to a member, and welcome there; else why not."""
-    place = places[node]
-    opener = TcpOpener(place.host, place.port, tls=tls, server_name=name_of(cluster, node))
+    """Connect to a member. Return the connection once it is accepted, or an error message."""
+    address = places[node]
+    opener = TcpOpener(address.host, address.port, tls=tls, server_name=name_of(cluster, node))
     return await greet(Link(cluster, clock), opener.open)
 
 
 async def greet(link: Link, connect: Callable[[Callable[[], Pump]], Awaitable[object]]) -> Link | str:
-    """The link once it is connected and welcome; else why not."""
-    refusal = "nobody waits for it any more"
+    """Connect and perform the handshake. Return the connection, or an error message."""
+    rejection = "connection attempt cancelled"
     try:
         async with asyncio.timeout(CONNECT_S):
             await connect(lambda: link.pump)
-            refusal = await link.greeted
-    except OSError as error:  # TimeoutError, too
-        refusal = explain(error)
+            rejection = await link.greeted
+    except OSError as error:  # includes TimeoutError
+        rejection = explain(error)
     finally:
-        if refusal:
-            link.pump.drop(refusal)
-    return refusal or link
+        if rejection:
+            link.pump.drop(rejection)
+    return rejection or link

@@ -1,8 +1,8 @@
-"""The log of one member: the records of all its groups, in the order they were written.
+"""The write-ahead log of one member: the records of all its groups, in the order they were written.
 
-What was written together is one record of the file, whose body begins with a checksum chained from the one
-before. So what is missing in the middle shows, whatever the disk says. What was written last and never synced
-may have holes: what stands behind one chains to nothing and is passed over.
+Records that are written together form one file record, whose body begins with a checksum chained from the
+previous one. So a gap in the middle is always detected. The last, unsynced writes may have holes; records
+after a hole do not continue the chain and are skipped.
 """
 
 from __future__ import annotations
@@ -26,21 +26,24 @@ from gateway.disk.whole import WholeFile
 from gateway.disk.writer import Group, LogSettings, Notify, State
 
 GroupId: TypeAlias = int
-"""A group of members that decide together, 1 to 2^32 - 1; a member can be in several."""
+"""The ID of a consensus group, 1 to 2^32 - 1. A member can be in several groups."""
 
 SEGMENT_BYTES: Final = 16 << 20
-_HEAD: Final = struct.Struct("<IQ")  # chain, number of the group's newest promise; records follow
-_RECORD: Final = struct.Struct("<BQQI")  # kind, index, term, bytes of data; data follows
-_TOGETHER_BYTES: Final = 1 << 20  # of data in one record of the file, about: the last one may go above
-_TYPE: Final = 1  # of all records of the file
+# chained checksum, write number of the group's newest promise; records follow
+_HEAD: Final = struct.Struct("<IQ")
+_RECORD: Final = struct.Struct("<BQQI")  # kind, index, term, data length; the data follows
+_TOGETHER_BYTES: Final = 1 << 20  # approximate data limit per file record; its last record may exceed it
+_TYPE: Final = 1  # the type of every file record
 _EPOCH: Final = 1
 _LANE: Final = 0
-_STEP_BYTES: Final = 64 << 10  # how exactly it is known where entries stand
+_STEP_BYTES: Final = 64 << 10  # granularity of the index from entries to file offsets
 _READ_BYTES: Final = 256 << 10
 
 
 class _Place(msgspec.Struct):
-    """Entries from `index` on stand in this segment from `offset` on, up to the next place."""
+    """An index entry: log entries from `index` up to the next index entry are in this segment, starting at
+    `offset`.
+    """
 
     index: int
     segment: Segment
@@ -48,26 +51,31 @@ class _Place(msgspec.Struct):
 
 
 class Found(msgspec.Struct, frozen=True, gc=False):
-    """One record as it is read at a start.
+    """One record as it is read at startup.
 
-    What was written together has the same number; they rise by one from write to write, of whatever group.
+    Records that were written together have the same `number`. It increases by one with each write, across all
+    groups.
     """
 
     group: GroupId
     record: Record
     number: int
-    promised: int  # that of the newest `Kind.STATE` of its group when it was written, itself included
+    promised: int  # write number of the group's newest `Kind.STATE` at that time, including this record
 
 
 class Loss(msgspec.Struct, frozen=True):
-    """Durable records are gone or spoiled: those behind number `after` may miss something."""
+    """Durable records are missing or corrupted. The log is reliable only up to write number `after`."""
 
     after: int
     reasons: tuple[str, ...]
 
 
 class MemberLog:
-    """`open`, `start`, then `append`, `flush` and `compact`; `close` at the end. `read`: from any thread."""
+    """A member's log.
+
+    Call `open` and `start`, then `append`, `flush` and `compact`, and finally `close`. Any thread may call
+    `read`.
+    """
 
     def __init__(
         self,
@@ -80,7 +88,9 @@ class MemberLog:
         salt: Callable[[], int] = random_salt,
         segment_bytes: int = SEGMENT_BYTES,
     ) -> None:
-        """`carry()`: what each group wants repeated at the start of a segment (`Strategy.carry`)."""
+        """`carry` returns the records that each group needs repeated at the start of a segment
+        (`Strategy.carry`).
+        """
         settings = LogSettings(
             commit_interval_ms=0,
             segment_bytes=segment_bytes,
@@ -98,28 +108,28 @@ class MemberLog:
         )
         self.writer: Final = self._log.writer
         self._filesystem: Final = filesystem
-        # The first segment that counts, while those before it are deleted.
+        # Holds the index of the first valid segment while the earlier ones are being deleted.
         self._begins: Final = WholeFile(filesystem, directory.with_name(f"{directory.name}-begins"))
         self._carry: Final = carry
         self._chain = 0
         self._places: dict[GroupId, list[_Place]] = {}
-        self._tops: dict[int, dict[GroupId, int]] = {}  # the highest entry of each group, by segment
+        self._tops: dict[int, dict[GroupId, int]] = {}  # the highest entry index of each group, by segment
         self._compacted: dict[GroupId, int] = {}
         self._promised: dict[GroupId, int] = {}
-        self._carried: Group | None = None  # what the active segment began with
+        self._carried: Group | None = None  # the write of the carried records that begin the active segment
 
-    # Starting
+    # Startup
 
     def open(self, visit: Callable[[Found], None]) -> Loss | None:
-        """Every record that counts, oldest first, to `visit`. Blocking.
+        """Call `visit` with every valid record, oldest first. Blocking.
 
-        Raises `StorageError` where the disk cannot be read. Says so where something durable was lost; then
-        all that can be read has been visited once more, also what stands behind the loss.
+        Raises `StorageError` if the disk cannot be read. Returns a `Loss` if durable records were lost; in
+        that case all readable records, including those after the loss, have been visited a second time.
         """
         self._drop_void()
-        found = self._log.open(_pass)
+        recovery = self._log.open(_pass)
         reader = _Reader(self, visit)
-        losses = [*found.damage]
+        losses = [*recovery.damage]
         reasons = []
         last: Position | None = None
         for segment in self._log.segments():
@@ -132,7 +142,8 @@ class MemberLog:
         self._make_durable()
         if not losses:
             return None
-        # What stands behind a loss chains to what is gone. It tells which promises were the newest.
+        # Records after a loss chain to missing ones. Read them anyway, because they show which promises were
+        # the newest.
         reader = _Reader(self, visit, is_behind_loss=True)
         for segment in self._log.segments():
             self._log.scan(segment, reader.take)
@@ -140,7 +151,7 @@ class MemberLog:
         return Loss(min(damage.after[1] for damage in losses), tuple(dict.fromkeys(reasons)))
 
     def _make_durable(self) -> None:
-        """A program that was killed may have written what it never synced: it reads as if it were durable."""
+        """Sync the last segment, because a killed process may have left unsynced writes that look durable."""
         segments = self._log.segments()
         if not segments:
             return
@@ -153,15 +164,15 @@ class MemberLog:
                 file.close()
             self._filesystem.sync_directory(path.parent)
         except OSError as error:
-            raise StorageError(f"{path}: cannot be synced: {error}: check the disk") from error
+            raise StorageError(f"cannot sync {path}: {error}: check the disk") from error
 
     def begin_again(self, records: Iterable[tuple[GroupId, Sequence[Record]]]) -> None:
-        """Forget everything that was there, and make these durable instead. Blocking; before `start`."""
+        """Replace the whole log with the given records, durably. Blocking; call it before `start`."""
         self._places.clear()
         self._tops.clear()
         first = self._log.roll(b"")
-        for group, own in records:
-            self._append(group, own)
+        for group, group_records in records:
+            self._append(group, group_records)
         self._sync()
         self._begins.write(b"%d" % first.index)
         while len(self._log.segments()) > 1:
@@ -170,9 +181,10 @@ class MemberLog:
         self._drop_void()
 
     def _drop_void(self) -> None:
-        """Delete what `begin_again` has replaced, durably: the power may have gone in the middle of it.
+        """Durably delete the segments that `begin_again` replaced.
 
-        What is left then may look whole, and is not.
+        After a power cut during `begin_again`, the remaining old segments may look complete although they are
+        not.
         """
         first = self._begins.read()
         if first is None:
@@ -186,25 +198,27 @@ class MemberLog:
             filesystem.sync_directory(directory)
             filesystem.unlink(self._begins.path)
         except OSError as error:
-            raise StorageError(f"{directory}: cannot be cleared: {error}: check the disk") from error
+            raise StorageError(
+                f"cannot delete old segments in {directory}: {error}: check the disk"
+            ) from error
 
     def _sync(self) -> None:
         if not self.writer.step():
             raise StorageError(
-                f"{self._log.directory}: cannot be written: {self.writer.failure or 'it is full'}"
+                f"cannot write to {self._log.directory}: {self.writer.failure or 'the disk is full'}"
             )
         self.writer.collect()
 
     def start(self) -> None:
-        """Write on a thread of its own; without it, call `writer.step` and `writer.collect`."""
+        """Start the writer thread. Without it, the caller must call `writer.step` and `writer.collect`."""
         self._log.start()
 
     # Writing
 
     def append(self, group: GroupId, records: Sequence[Record]) -> Group:
-        """Queue records; what comes back says when they are durable.
+        """Queue records, and return a receipt that signals when they are durable.
 
-        Raises `StorageError` once the log failed.
+        Raises `StorageError` if the log has failed.
         """
         if self._log.is_roll_due():
             self._log.roll(b"")
@@ -217,31 +231,31 @@ class MemberLog:
         return self._append(group, records)
 
     def flush(self) -> None:
-        """Have the thread write what waits."""
+        """Make the writer thread write the queued records."""
         if not self.writer.is_group_empty():
             self.writer.flush()
 
     @property
     def is_full(self) -> bool:
-        """Whether the disk has no room: what waits is written once there is some."""
+        """Whether the disk is full. Queued records are written once there is free space."""
         return self.writer.state is State.FULL
 
     def _append(self, group: GroupId, records: Sequence[Record]) -> Group:
         receipt: Group | None = None
-        begin = size = 0
+        start = size = 0
         for end, record in enumerate(records, 1):
             size += len(record.data)
             if end == len(records) or size > _TOGETHER_BYTES:
-                receipt = self._write(group, records[begin:end])
-                begin, size = end, 0
-        assert receipt is not None  # nobody appends nothing
+                receipt = self._write(group, records[start:end])
+                start, size = end, 0
+        assert receipt is not None  # `records` is never empty
         return receipt
 
     def _write(self, group: GroupId, records: Sequence[Record]) -> Group:
-        """One record of the file for all of them: whole, or not there."""
+        """Write the records atomically, as one file record."""
         number = self._log.end[1] + 1
         segment = self._log.active
-        assert segment is not None  # rolled before
+        assert segment is not None  # a segment was created before the first write
         offset = segment.planned
         parts = [b""]
         for record in records:
@@ -260,8 +274,8 @@ class MemberLog:
         self._note(entry.stream, records, segment, entry.offset)
 
     def _note(self, group: GroupId, records: Sequence[Record], segment: Segment, offset: int) -> None:
-        """Remember where entries stand. One that is written again begins a place of its own."""
-        places = self._places.setdefault(group, [])
+        """Record where entries are stored. An overwritten entry starts a new index entry."""
+        locations = self._places.setdefault(group, [])
         tops = self._tops.setdefault(segment.index, {})
         top, following = tops.get(group, 0), 0
         for record in records:
@@ -269,110 +283,111 @@ class MemberLog:
             if record.kind > ENTRY_KIND_MAX:
                 following = 0
                 if record.kind == Kind.BASE:
-                    places.clear()
+                    locations.clear()
                 continue
-            if index != following:  # else it is found where the one before it is
-                self._place(places, index, segment, offset, is_again=top >= index)
+            if index != following:  # a consecutive entry is found through its predecessor
+                self._place(locations, index, segment, offset, is_again=top >= index)
             following = index + 1
             if index > top:
                 tops[group] = top = index
 
     def _place(
-        self, places: list[_Place], index: int, segment: Segment, offset: int, *, is_again: bool
+        self, locations: list[_Place], index: int, segment: Segment, offset: int, *, is_again: bool
     ) -> None:
-        while places and places[-1].index >= index:
-            places.pop()
-        before = places[-1] if places else None
+        while locations and locations[-1].index >= index:
+            locations.pop()
+        before = locations[-1] if locations else None
         if (
             before is None
             or is_again
             or before.segment is not segment
             or offset - before.offset > _STEP_BYTES
         ):
-            places.append(_Place(index, segment, offset))
+            locations.append(_Place(index, segment, offset))
 
     # Reading
 
     def read(self, group: GroupId, first: int, upto: int, bytes_max: int) -> list[Record]:
-        """Durable entries from `first` on; fewer than asked where they are many, none where they are gone.
+        """Return the durable entries from `first` to `upto`. Blocking.
 
-        Blocking. Raises `StorageError`.
+        The result is shorter if it reaches `bytes_max`, and empty if the entries were deleted. Raises
+        `StorageError`.
         """
-        places = tuple(self._places.get(group, ()))
-        number = bisect_right(places, first, key=lambda place: place.index) - 1
-        found: list[Record] = []
+        locations = tuple(self._places.get(group, ()))
+        number = bisect_right(locations, first, key=lambda place: place.index) - 1
+        records: list[Record] = []
         while number >= 0 and first <= upto and bytes_max > 0:
-            end = places[number + 1].index if number + 1 < len(places) else upto + 1
-            part = self._read_place(group, places[number], first, min(upto + 1, end), bytes_max)
-            found += part
+            end = locations[number + 1].index if number + 1 < len(locations) else upto + 1
+            part = self._read_place(group, locations[number], first, min(upto + 1, end), bytes_max)
+            records += part
             first += len(part)
             bytes_max -= sum(len(record.data) for record in part)
             if first < end:
                 break
             number += 1
-        return found
+        return records
 
     def _read_place(
-        self, group: GroupId, place: _Place, first: int, end: int, bytes_max: int
+        self, group: GroupId, location: _Place, first: int, end: int, bytes_max: int
     ) -> list[Record]:
-        segment = place.segment
+        segment = location.segment
         try:
             file = self._filesystem.open_read(segment.path)
         except FileNotFoundError:  # deleted meanwhile
             return []
         except OSError as error:
-            raise StorageError(f"{segment.path}: cannot be read: {error}") from error
-        found: list[Record] = []
+            raise StorageError(f"cannot read {segment.path}: {error}") from error
+        records: list[Record] = []
         try:
             scanner = Scanner(
-                file, name=segment.name, salt=segment.salt, after=segment.after, offset=place.offset
+                file, name=segment.name, salt=segment.salt, after=segment.after, offset=location.offset
             )
             while first < end and bytes_max > 0 and scanner.offset < segment.committed:
                 for entry in scanner.read(segment.committed, _READ_BYTES):
                     for record in _records(entry) if entry.stream == group else ():
                         if record.index == first < end and record.kind <= ENTRY_KIND_MAX and bytes_max > 0:
-                            found.append(record)
+                            records.append(record)
                             first += 1
                             bytes_max -= len(record.data)
         except OSError as error:
-            raise StorageError(f"{segment.path}: cannot be read: {error}") from error
+            raise StorageError(f"cannot read {segment.path}: {error}") from error
         finally:
             file.close()
-        return found
+        return records
 
-    # Forgetting
+    # Compaction
 
     def compact(self, group: GroupId, upto: int) -> None:
-        """Entries up to here are not needed any more."""
+        """Mark a group's entries up to `upto` as no longer needed, and delete obsolete segments."""
         self._compacted[group] = max(upto, self._compacted.get(group, 0))
         self._delete_old()
 
     def _delete_old(self) -> None:
         if self._carried is not None and not self._carried.is_committed():
-            return  # what was promised stands in older ones only
+            return  # the promises are durable only in older segments so far
         segments = self._log.segments()
         for segment in segments[:-1]:
             tops = self._tops.get(segment.index, {})
             if any(self._compacted.get(group, 0) < top for group, top in tops.items()):
                 return
             self._tops.pop(segment.index, None)
-            for places in self._places.values():
-                while places and places[0].segment is segment:
-                    del places[0]
+            for locations in self._places.values():
+                while locations and locations[0].segment is segment:
+                    del locations[0]
             self._log.delete_first()
 
     @property
     def size_bytes(self) -> int:
-        """What it takes on disk."""
+        """The size of the log on disk."""
         return sum(segment.size for segment in self._log.segments())
 
     def close(self) -> None:
-        """Make durable what waits. Raises `StorageError` where that failed."""
+        """Sync the queued records and close the log. Raises `StorageError` if that fails."""
         self._log.close()
 
 
 class _Reader:
-    """Follows the chain while the log is read at a start."""
+    """Verifies the checksum chain while the log is read at startup."""
 
     def __init__(
         self, log: MemberLog, visit: Callable[[Found], None], *, is_behind_loss: bool = False
@@ -386,25 +401,25 @@ class _Reader:
         (chain,) = struct.unpack_from("<I", entry.body)
         is_next = self.chain is None or crc32(entry.body[4:], self.chain) == chain
         if not is_next and not self._is_behind_loss:
-            return  # behind a hole of the last write before some crash: never acknowledged
+            return  # after a hole in the last write before a crash, so it was never acknowledged
         self.chain = chain
         records = _records(entry)
         _, promised = _HEAD.unpack_from(entry.body)
         for record in records:
             self._visit(Found(entry.stream, record, entry.position[1], promised))
-        self._log._recall(entry, records, promised, segment)  # noqa: SLF001 - a part of it
+        self._log._recall(entry, records, promised, segment)  # noqa: SLF001 - helper class
 
 
 def _pass(segment: Segment, entry: Entry) -> None:
-    """Everything is read in order afterwards."""
+    """Ignore an entry, because `open` scans all entries in order afterwards."""
 
 
 def _records(entry: Entry) -> list[Record]:
-    """What was written together."""
+    """Decode the records in one file record."""
     body, at = entry.body, _HEAD.size
-    found: list[Record] = []
+    records: list[Record] = []
     while at < len(body):
         kind, index, term, size = _RECORD.unpack_from(body, at)
         at += _RECORD.size + size
-        found.append(Record(kind, index, term, body[at - size : at]))
-    return found
+        records.append(Record(kind, index, term, body[at - size : at]))
+    return records

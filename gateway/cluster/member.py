@@ -1,6 +1,9 @@
-"""One member of one group: carries out what its algorithm wants, in the order that keeps promises.
+"""One member of one group.
 
-No I/O of its own: the log, the network and threads are its `MemberIO`, which a simulator has too.
+It executes the consensus algorithm's output in the order that durability requires.
+
+It does no I/O itself: the log, the network and threads are behind `MemberIO`, which the simulator also
+implements.
 """
 
 from __future__ import annotations
@@ -51,19 +54,19 @@ from gateway.core.bounded import Level
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.disk.written_formats import version_to_write
 
-JOIN_ENTRIES: Final = 1_000  # behind at most, to be given a vote
+JOIN_ENTRIES: Final = 1_000  # a learner becomes a voter once it lags by at most this many entries
 JOIN_EVERY_NS: Final = 1_000_000_000
-LOOK_NS: Final = 100_000_000  # how late a request may end whose time is over
-LOAD_BYTES: Final = 1 << 20  # of log read for one `Load`
-_LEADERLESS: Final = "nobody leads now: more than half of the members must reach each other"
+LOOK_NS: Final = 100_000_000  # interval for checking request timeouts
+LOAD_BYTES: Final = 1 << 20  # bytes of log read for one `Load`
+_LEADERLESS: Final = "there is no leader: more than half of the members must be able to reach each other"
 
 
 def _ignore(_: object) -> None:
-    """Nobody wants to know."""
+    """Ignore the argument. This is the default callback."""
 
 
 def _nothing() -> None:
-    """Nothing follows."""
+    """Do nothing. This is the default completion callback."""
 
 
 def store_from(data: bytes, snapshot: Snapshot, node: NodeId, strategy: Strategy) -> Store:
@@ -77,7 +80,10 @@ def store_from(data: bytes, snapshot: Snapshot, node: NodeId, strategy: Strategy
 
 
 class Member:
-    """Call `pump` after anything else; it says all there is to say."""
+    """Drives one group's strategy and store.
+
+    Call `pump` after every other call, to execute the resulting actions.
+    """
 
     def __init__(
         self,
@@ -92,9 +98,9 @@ class Member:
         keeping: SnapshotPolicy,
         is_joining: bool = False,
     ) -> None:
-        """`first_id`: where the numbers of requests begin; no two runs may share any.
+        """`first_id` is the first request ID; IDs must not repeat across runs.
 
-        `is_joining`: ask to be taken in, as long as we are no voter.
+        With `is_joining`, the member sends join requests until it is a voter.
         """
         self.node: Final = node
         self.group: Final = group
@@ -107,41 +113,45 @@ class Member:
         self._io: Final = member_io
         self._store_version: Final = version_to_write("store")
         self._requests: Final = Requests(first_id, self._reply)
-        doubting = doubter(strategy)
+        byzantine_strategy = doubter(strategy)
         self.doubts: Final = (
             None
-            if doubting is None
-            else ByzantineMember(node, doubting, self._requests.finish, keeping.part_bytes)
+            if byzantine_strategy is None
+            else ByzantineMember(node, byzantine_strategy, self._requests.finish, keeping.part_bytes)
         )
-        self._parts: Final = None if doubting is None else self._divide(doubting, keeping.part_bytes)
-        self._changes: list[int] = []  # asked for since the last `pump`
+        self._parts: Final = (
+            None if byzantine_strategy is None else self._divide(byzantine_strategy, keeping.part_bytes)
+        )
+        self._changes: list[int] = []  # IDs of the membership changes requested since the last `pump`
         self._is_joining = is_joining
         self._join_ns = 0
         self._look_ns = 0
-        self._reads_at: list[tuple[int, int]] = []  # (index to be applied, id)
+        # pending reads as (index that must be applied first, request ID)
+        self._reads_at: list[tuple[int, int]] = []
         self._snapshot_index = store.applied
-        self._applied_bytes = 0  # of entries since the last snapshot
-        self._received: dict[tuple[int, int], Store] = {}  # (index, term) of a snapshot, until `pump`
+        self._applied_bytes = 0  # size of the entries applied since the last snapshot
+        # stores of received snapshots by (index, term), kept until the next `pump`
+        self._received: dict[tuple[int, int], Store] = {}
         self._keeping: Final = keeping
         self._is_saving = False
         self._wanted: dict[NodeId, WantsSnapshot] = {}  # snapshots that cannot be sent yet
         self._leases: Final = Leases()
-        self._is_pending = False  # whether something waits to become durable
+        self._is_pending = False  # whether a log write is not yet durable
 
-    def _divide(self, doubting: ByzantineStrategy, part_bytes: int) -> Parts:
+    def _divide(self, byzantine_strategy: ByzantineStrategy, part_bytes: int) -> Parts:
         return Parts(
             say=lambda to, message: self._io.post(to, self.group, message),
             read=lambda done: self._io.read_snapshot(self.group, done),
-            is_vouched=doubting.is_vouched,
+            is_vouched=byzantine_strategy.is_vouched,
             take=lambda sender, data, now_ns: self._take_whole(sender, 0, data, now_ns, _nothing),
-            ask_another=doubting.want_state,
+            ask_another=byzantine_strategy.want_state,
             part_bytes=part_bytes,
         )
 
     # Messages
 
     def receive(self, sender: NodeId, message: Any, now_ns: int) -> None:
-        """From another member."""
+        """Handle a message from another member."""
         if isinstance(message, Forward):
             self._take_forward(sender, message, now_ns)
         elif isinstance(message, Forwarded):
@@ -155,17 +165,17 @@ class Member:
             self.strategy.step(sender, message, now_ns)
 
     def receive_snapshot(
-        self, sender: NodeId, term: int, data: bytes, now_ns: int, taken: Callable[[], None]
+        self, sender: NodeId, term: int, data: bytes, now_ns: int, on_stored: Callable[[], None]
     ) -> None:
-        """A whole snapshot came.
+        """Handle a complete snapshot from another member, and call `on_stored` once it is durable.
 
-        Raises `RemoteProtocolError` for a spoiled one. `taken`: once it is durable.
+        Raises `RemoteProtocolError` if it is corrupted.
         """
-        if self.doubts is None:  # else it may be a lie: `Parts` are asked for
-            self._take_whole(sender, term, data, now_ns, taken)
+        if self.doubts is None:  # with PBFT it could be forged, so `Parts` fetches verified chunks instead
+            self._take_whole(sender, term, data, now_ns, on_stored)
 
     def _take_whole(
-        self, sender: NodeId, term: int, data: bytes, now_ns: int, taken: Callable[[], None]
+        self, sender: NodeId, term: int, data: bytes, now_ns: int, on_stored: Callable[[], None]
     ) -> None:
         snapshot, _ = check_snapshot(data)
         store = Store()
@@ -178,33 +188,36 @@ class Member:
         def saved() -> None:
             self._received = {(snapshot.index, snapshot.term): store}
             self.strategy.snapshot_received(sender, snapshot, term, now_ns)
-            taken()
+            on_stored()
             self._io.wake()
 
         self._io.save_snapshot(self.group, decode, saved)
 
-    # Asking
+    # Requests
 
     def ask(
-        self, operation: Operation, answered: Answered, now_ns: int, *, until_ns: int, session: int = 0,
+        self, operation: Operation, on_result: Answered, now_ns: int, *, until_ns: int, session: int = 0,
         serial: int = 0, settled: int = 0,
     ) -> None:  # fmt: skip
-        """Change the store, here or at whoever leads; `answered` is called exactly once."""
+        """Propose a change to the store, or forward it to the leader. `on_result` is called exactly once."""
         if problem := problem_of(operation) or self._trouble() or self._too_new(operation):
-            answered(Refusal(problem))
+            on_result(Refusal(problem))
             return
-        id_ = self._requests.take(answered, until_ns)
+        id_ = self._requests.take(on_result, until_ns)
         if id_:
             request = Request(id_, operation, session, serial, settled)
             self._hand_in(encode_request(request), id_, now_ns)
 
     def _too_new(self, operation: Operation) -> str:
         if version_of(operation) > self._store_version:
-            return "this release is on trial, and the one before could not read this operation in the log"
+            return (
+                "this release is on probation, and the previous release could not read this operation "
+                "in the log"
+            )
         return ""
 
     def _trouble(self) -> str:
-        """Why nothing can be decided now, as far as is known here."""
+        """Return why nothing can be committed at the moment, or an empty string."""
         if self.leader != NOBODY or self.doubts is not None:
             return ""
         return _LEADERLESS if self.strategy.audit().leader == NOBODY else ""
@@ -217,57 +230,61 @@ class Member:
 
     def _take_forward(self, sender: NodeId, message: Forward, now_ns: int) -> None:
         if self.doubts is not None:
-            return  # whoever wants something there signs it himself
+            return  # with PBFT, each member signs and submits its own requests
         try:
             request = decode_request(message.data)
         except DECODE_ERRORS:
-            return  # it waits until its time is over, and hears that the outcome is not known
-        own = self._requests.host(sender, request.id, now_ns)
-        if own:
-            self.strategy.propose(encode_request(msgspec.structs.replace(request, id=own)), own, now_ns)
+            return  # the sender times out and reports an unknown outcome
+        local_id = self._requests.host(sender, request.id, now_ns)
+        if local_id:
+            self.strategy.propose(
+                encode_request(msgspec.structs.replace(request, id=local_id)), local_id, now_ns
+            )
 
-    def _reply(self, to: NodeId, number: int, answer: Outcome | Refusal) -> None:
-        if isinstance(answer, Outcome):
-            self._io.post(to, self.group, Forwarded(number, answer))
+    def _reply(self, to: NodeId, number: int, result: Outcome | Refusal) -> None:
+        if isinstance(result, Outcome):
+            self._io.post(to, self.group, Forwarded(number, result))
         else:
-            self._io.post(to, self.group, Forwarded(number, None, answer.reason))
+            self._io.post(to, self.group, Forwarded(number, None, result.reason))
 
     def read(
-        self, answered: Callable[[Refusal | Unknown | None], None], now_ns: int, *, until_ns: int
+        self, on_result: Callable[[Refusal | Unknown | None], None], now_ns: int, *, until_ns: int
     ) -> None:
-        """`answered(None)` once `store` shows everything acknowledged until now."""
+        """Call `on_result(None)` once `store` includes every write acknowledged so far, or call it with an
+        error.
+        """
         if self.node in self.strategy.audit().members.witnesses:
-            answered(Refusal("this member is a witness: it votes, and keeps no data"))
+            on_result(Refusal("this member is a witness: it votes but stores no data"))
             return
         if problem := self._trouble():
-            answered(Refusal(problem))
+            on_result(Refusal(problem))
             return
 
-        def passed(answer: Answer) -> None:
-            answered(None if isinstance(answer, Outcome) else answer)
+        def passed(result: Answer) -> None:
+            on_result(None if isinstance(result, Outcome) else result)
 
         id_ = self._requests.take(passed, until_ns)
         if id_:
             self.strategy.read_index(id_, now_ns)
 
-    def change(self, wanted: Members | Transfer, answered: Answered, now_ns: int, *, until_ns: int) -> None:
-        """Begin to change who takes part or leads.
+    def change(self, target: Members | Transfer, on_result: Answered, now_ns: int, *, until_ns: int) -> None:
+        """Start a membership change or a leadership transfer.
 
-        Only where this member leads. `strategy.audit` shows it.
+        This works only on the leader. `strategy.audit` shows the progress.
         """
         if problem := self._trouble():
-            answered(Refusal(problem))
+            on_result(Refusal(problem))
             return
-        id_ = self._requests.take(answered, until_ns)
+        id_ = self._requests.take(on_result, until_ns)
         if id_:
             self._changes.append(id_)
-            self.strategy.reconfigure(wanted, id_, now_ns)
+            self.strategy.reconfigure(target, id_, now_ns)
             self._io.wake()
 
     # Time
 
     def tick(self, now_ns: int) -> None:
-        """The algorithm's time-outs, those of requests, and leases that run out."""
+        """Handle the algorithm's timeouts, request timeouts and expired leases."""
         deadline_ns = self.strategy.deadline_ns()
         if deadline_ns is not None and now_ns >= deadline_ns:
             self.strategy.tick(now_ns)
@@ -281,19 +298,22 @@ class Member:
         if self._is_joining and now_ns >= self._join_ns:
             self._join_ns = now_ns + JOIN_EVERY_NS
             self._ask_in()
-        wanted, self._wanted = self._wanted, {}
-        for one in wanted.values():
-            self._send_snapshot(one)
+        pending, self._wanted = self._wanted, {}
+        for request in pending.values():
+            self._send_snapshot(request)
 
     def deadline_ns(self) -> int | None:
-        """Of the algorithm; and while somebody waits here, who may be heard of no more, every `LOOK_NS`."""
+        """Return when `tick` is due: at the algorithm's deadline, and every `LOOK_NS` while anything is
+        waiting for a response.
+        """
         due_ns = self.strategy.deadline_ns()
         if not (self._is_joining or self._wanted or self._requests.are_waiting):
             return due_ns
         return self._look_ns if due_ns is None else min(due_ns, self._look_ns)
 
     def _end_leases(self, now_ns: int) -> None:
-        if self.leader != self.node and self.doubts is None:  # else the one that leads may never do it
+        # with PBFT every member revokes leases, because the leader may never do it
+        if self.leader != self.node and self.doubts is None:
             self._leases.forget()
             return
         for ended in self._leases.due(self.store, now_ns):
@@ -302,7 +322,7 @@ class Member:
     # Joining
 
     def stop_joining(self) -> None:
-        """It took part already: whoever was taken out since does not come back by itself."""
+        """Stop sending join requests, so that a member that was removed does not rejoin automatically."""
         self._is_joining = False
 
     def _ask_in(self) -> None:
@@ -314,37 +334,40 @@ class Member:
             self._io.post(node, self.group, Join(self.store.applied))
 
     def _take_in(self, sender: NodeId, message: Join, now_ns: int) -> None:
-        """A new member learns, and votes once it is hardly behind.
+        """Handle a join request: add the sender as a learner, and make it a voter once it has nearly caught
+        up.
 
-        Before that it would only be in the way.
+        A lagging voter would only delay commits.
         """
-        told = self.strategy.audit()
-        members = told.members
-        if self.doubts is not None and sender not in members.voters:  # each says so for itself
+        audit = self.strategy.audit()
+        members = audit.members
+        # with PBFT, each member approves the change itself
+        if self.doubts is not None and sender not in members.voters:
             self.strategy.reconfigure(Members((*members.voters, sender)), 0, now_ns)
-        if self.doubts is not None or told.leader != self.node or members.outgoing:
+        if self.doubts is not None or audit.leader != self.node or members.outgoing:
             return
         if sender in members.voters:
-            if message.applied < told.committed:
-                return  # it will hear of that
-            wanted = members  # it began with the others, and was told to join them: say who takes part
+            if message.applied < audit.committed:
+                return  # it learns that it is a voter when it catches up
+            # a founding member that was started with `join`: repeat the membership for it
+            new_members = members
         elif sender not in members.learners:
-            wanted = msgspec.structs.replace(members, learners=(*members.learners, sender))
-        elif told.committed - message.applied <= JOIN_ENTRIES:
+            new_members = msgspec.structs.replace(members, learners=(*members.learners, sender))
+        elif audit.committed - message.applied <= JOIN_ENTRIES:
             others = tuple(node for node in members.learners if node != sender)
-            wanted = msgspec.structs.replace(members, voters=(*members.voters, sender), learners=others)
+            new_members = msgspec.structs.replace(members, voters=(*members.voters, sender), learners=others)
         else:
             return
-        self.strategy.reconfigure(wanted, 0, now_ns)  # where that is refused, it asks again
+        self.strategy.reconfigure(new_members, 0, now_ns)  # if this is rejected, the sender retries
 
-    # What the algorithm wants
+    # Executing the algorithm's output
 
     def pump(self, now_ns: int) -> None:
-        """Carry out everything there is to do now."""
+        """Execute all pending actions of the algorithm."""
         while (ready := self.strategy.ready(now_ns)) is not None:
             self._execute(ready, now_ns)
-        self._received.clear()  # what was not taken is not needed
-        for id_ in self._changes:  # not refused: it is under way
+        self._received.clear()  # discard snapshots that the algorithm did not install
+        for id_ in self._changes:  # not rejected, so the change is in progress
             self._requests.finish(id_, Outcome(self.store.revision))
         self._changes.clear()
 
@@ -374,7 +397,7 @@ class Member:
         self._maybe_snapshot()
 
     def _persisted(self, ready: Ready) -> None:
-        """The disk is done with it; `pump` is over by then."""
+        """Handle the completion of a log write. This runs after `pump` has returned."""
         if self._is_pending and self._receipt.is_committed():
             self._is_pending = False
         self._confirm(ready)
@@ -386,10 +409,10 @@ class Member:
             self._io.post(envelope.to, self.group, envelope.message)
 
     def _apply(self, entries: Sequence[Record]) -> None:
-        store, doubts, finish = self.store, self.doubts, self._requests.finish
+        store, byzantine, finish = self.store, self.doubts, self._requests.finish
         for entry in entries:
-            if doubts is not None:
-                doubts.apply(entry, store)
+            if byzantine is not None:
+                byzantine.apply(entry, store)
             elif entry.kind != Kind.COMMAND or not entry.data:  # a witness gets no data
                 store.skip(entry.index)
             else:
@@ -415,7 +438,7 @@ class Member:
         else:
             leader = self.strategy.audit().leader
             if leader != self.leader and self.leader != NOBODY:
-                self._requests.give_up(f"member {self.leader} leads no more")
+                self._requests.give_up(f"member {self.leader} is no longer the leader")
             self.leader = leader
             self.on_event(event)
 
@@ -428,9 +451,9 @@ class Member:
         else:
             self.doubts.checkpoint(event.index, self.store, self._save_checkpoint)
 
-    def _save_checkpoint(self, data: bytes, then: Callable[[], None]) -> None:
+    def _save_checkpoint(self, data: bytes, callback: Callable[[], None]) -> None:
         def saved() -> None:
-            then()
+            callback()
             self._io.wake()
 
         self._io.save_snapshot(self.group, lambda: data, saved)
@@ -451,17 +474,17 @@ class Member:
     def _maybe_snapshot(self) -> None:
         if self.doubts is not None:
             return
-        fresh, keeping = self.store.applied - self._snapshot_index, self._keeping
-        is_large = fresh > keeping.entries_kept and self._log.size_bytes > keeping.log_bytes_max
-        if (fresh >= keeping.entries_max or is_large) and keeping.is_worthwhile(
+        new_entries, policy = self.store.applied - self._snapshot_index, self._keeping
+        is_large = new_entries > policy.entries_kept and self._log.size_bytes > policy.log_bytes_max
+        if (new_entries >= policy.entries_max or is_large) and policy.is_worthwhile(
             store_bytes=self.store.size_bytes, applied_bytes=self._applied_bytes
         ):
             self.take_snapshot()
 
     def take_snapshot(self, then: Callable[[], None] = _nothing) -> bool:
-        """Keep the state as it is now, and forget the log that led to it.
+        """Save a snapshot of the current state, and then compact the log.
 
-        False, and nothing happens, while another one is being saved or taken over.
+        Returns False and does nothing while another snapshot is being saved or installed.
         """
         if self._is_saving or self._received:
             return False
@@ -485,26 +508,26 @@ class Member:
         self._io.save_snapshot(self.group, partial(NewSnapshot, snapshot, state), saved)
         return True
 
-    def _send_snapshot(self, wanted: WantsSnapshot) -> None:
-        """The newest one, or one made for it where that does not reach far enough."""
+    def _send_snapshot(self, request: WantsSnapshot) -> None:
+        """Send the newest snapshot, or take a new one first if that is too old."""
         if self._parts is not None:
-            self._parts.offer(wanted.to, wanted.after)
-            self.strategy.snapshot_sent(wanted.to, is_taken=False)  # it may ask again
+            self._parts.offer(request.to, request.after)
+            self.strategy.snapshot_sent(request.to, is_taken=False)  # so that the peer can request it again
             return
 
-        def ended(is_taken: bool) -> None:  # noqa: FBT001 - what became of it
-            self.strategy.snapshot_sent(wanted.to, is_taken=is_taken)
+        def ended(is_taken: bool) -> None:  # noqa: FBT001 - a callback
+            self.strategy.snapshot_sent(request.to, is_taken=is_taken)
             self._io.wake()
 
         def send() -> None:
             term = self.strategy.audit().term
-            self._io.post_snapshot(wanted.to, self.group, term=term, ended=ended)
+            self._io.post_snapshot(request.to, self.group, term=term, ended=ended)
 
-        if self._snapshot_index > wanted.after:
+        if self._snapshot_index > request.after:
             send()
-        elif self.store.applied <= wanted.after or not self.take_snapshot(then=send):
-            self._wanted[wanted.to] = wanted  # looked at again with the next tick
+        elif self.store.applied <= request.after or not self.take_snapshot(then=send):
+            self._wanted[request.to] = request  # retried on the next tick
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the depth of the queue of pending requests."""
         return (self._requests.level(self.group),)

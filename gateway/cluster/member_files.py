@@ -1,4 +1,7 @@
-"""Contents of files on a member: it has all that the store names, and sends them to others."""
+"""The file contents on a member.
+
+It fetches every content that the store refers to, and serves contents to others.
+"""
 
 from __future__ import annotations
 
@@ -39,17 +42,18 @@ from gateway.disk.filesystem import FileSystem
 _log = logging.getLogger("gateway.cluster")
 
 LOOK_S: Final = 1.0
-UNUSED_NS: Final = 600_000_000_000  # how long a content stays that no key names: one may be about to
-UNFINISHED_S: Final = 86_400.0  # the same for parts that nobody goes on with
-PUSHED_NS: Final = 5_000_000_000  # after a piece has arrived, no fetch of that content begins
-OPEN_MAX: Final = 8  # contents that come in pieces at the same time; others go on from the disk
-FETCH_WAIT_S: Final = 1.0  # for a transfer, before the client gets a response and polls again
+# how long an unreferenced content is kept, because a key may be about to refer to it
+UNUSED_NS: Final = 600_000_000_000
+UNFINISHED_S: Final = 86_400.0  # how long an abandoned partial content is kept
+PUSHED_NS: Final = 5_000_000_000  # after a chunk has arrived, that content is not fetched for this long
+OPEN_MAX: Final = 8  # limit on open partial uploads; further ones are closed and resume from disk
+FETCH_WAIT_S: Final = 1.0  # time to wait for a transfer before the client gets a response and polls again
 DAMAGE_WARNING_NS: Final = 600_000_000_000  # how long damage is reported even if the file was replaced
 _Told = Callable[[Reply], None]
 
 
 class MemberFiles:
-    """`run` it; `answer` what others ask."""
+    """A member's file contents. Keep `run` running, and call `answer` with each file request."""
 
     def __init__(
         self,
@@ -63,11 +67,16 @@ class MemberFiles:
         clock: Clock,
         launch: Launch,
     ) -> None:
-        """`store()`: None while this member takes no part. `wake()`: answers are to be sent."""
+        """`store` returns None while this member is not participating.
+
+        `wake` is called when there are responses to send.
+        """
         self.contents: Final = Contents(directory, filesystem)
-        self._checked: Final = CheckedContents(self.contents, self._note_damage)  # the thread's
+        # used only by the worker thread
+        self._checked: Final = CheckedContents(self.contents, self._note_damage)
         self._damage_ns: int | None = None  # when a damaged content was last found
-        self._is_look_due = False  # a content has gone, although the store has not changed
+        # a content was lost, so the directory must be checked although the store is unchanged
+        self._is_look_due = False
         self._store: Final = store
         self._wake: Final = wake
         self._clock: Final = clock
@@ -80,18 +89,20 @@ class MemberFiles:
             worker=self.worker,
             clock=clock,
         )
-        self._open: Final[dict[str, NewContent]] = {}  # by digest; the thread's
+        # partial uploads by digest; used only by the worker thread
+        self._open: Final[dict[str, NewContent]] = {}
         self._fetching: Final[dict[str, asyncio.Task[None]]] = {}
-        self._revision = -1  # of the store at the last look
-        self._pushed: dict[str, int] = {}  # by digest: when a piece last arrived
-        self._spreading: Final[dict[str, asyncio.Task[None]]] = {}  # until their result is asked for
-        self._unused: Final[dict[str, int]] = {}  # since when, by digest
-        self._tried: dict[str, int] = {}  # when, by digest, of those that are missing
-        self.missing = 0  # contents that are not here yet
+        self._revision = -1  # the store's revision at the last check
+        self._pushed: dict[str, int] = {}  # when the last chunk arrived, by digest
+        # replication tasks, kept until their result is requested
+        self._spreading: Final[dict[str, asyncio.Task[None]]] = {}
+        self._unused: Final[dict[str, int]] = {}  # since when each content has been unreferenced, by digest
+        self._tried: dict[str, int] = {}  # when each missing content was last requested, by digest
+        self.missing = 0  # number of contents that have not been fetched yet
         self.trouble = ""
 
     async def run(self) -> None:
-        """Have what the store names, and nothing else for long. Until cancelled."""
+        """Fetch the contents that the store refers to and delete unused ones, until cancelled."""
         try:
             await self.worker.run(self.contents.begin)
             while True:
@@ -108,71 +119,81 @@ class MemberFiles:
 
     def warnings(self) -> tuple[str, ...]:
         """Return the health warnings about missing and damaged contents."""
-        found = []
+        messages = []
         if self.trouble and self.missing:
-            found.append(f"this member lacks {counted(self.missing, 'file')} of the store: {self.trouble}")
+            messages.append(
+                f"this member is missing {counted(self.missing, 'file')} of the store: {self.trouble}"
+            )
         if self._damage_ns is not None and self._clock.monotonic_ns() - self._damage_ns < DAMAGE_WARNING_NS:
-            found.append(f"a damaged file was found in {self.contents.directory}: check the disk")
-        return tuple(found)
+            messages.append(f"a damaged file was found in {self.contents.directory}: check the disk")
+        return tuple(messages)
 
     def _note_damage(self, digest: str) -> None:
-        """On the thread."""
+        """Log a damaged content and schedule a check. Runs on the worker thread."""
         path = self.contents.path(digest).with_suffix(DAMAGED)
-        _log.warning("a file of the cluster is damaged and was set aside", extra={"file": str(path)})
+        _log.warning("a cluster file is damaged and was renamed", extra={"file": str(path)})
         self._damage_ns, self._is_look_due = self._clock.monotonic_ns(), True
 
     async def _tidy(self, store: Store) -> None:
         named = {reference.digest: reference for reference in store.files.values()}
-        here = await self.worker.run(lambda: self._list(named))
+        present = await self.worker.run(lambda: self._list(named))
         now_ns = self._clock.monotonic_ns()
-        for digest in here:
+        for digest in present:
             if digest in named:
                 self._unused.pop(digest, None)
             elif now_ns - self._unused.setdefault(digest, now_ns) > UNUSED_NS:
                 del self._unused[digest]
-                await self.worker.run(lambda digest=digest: self.contents.remove(digest))  # type: ignore[misc]  # mypy does not infer it
-        missing = [one for one in named.values() if one.digest not in here]
+                # mypy does not infer it
+                await self.worker.run(lambda digest=digest: self.contents.remove(digest))  # type: ignore[misc]
+        missing = [reference for reference in named.values() if reference.digest not in present]
         self.missing = len(missing)
         if not missing:
             self.trouble = ""
-        missing.sort(key=lambda one: self._tried.get(one.digest, 0))
-        for one in missing[:1]:  # one after the other: the line has other uses
+        missing.sort(key=lambda reference: self._tried.get(reference.digest, 0))
+        for reference in missing[:1]:  # one at a time, to leave bandwidth for other traffic
             self._tried = {other.digest: self._tried.get(other.digest, 0) for other in missing}
-            self._tried[one.digest] = now_ns
+            self._tried[reference.digest] = now_ns
             try:
-                await self.have(one)
+                await self.have(reference)
             except (NoAnswer, StorageError) as error:
                 if self.trouble != str(error):
-                    _log.warning("a file of the cluster is not here yet", extra={"reason": str(error)})
+                    _log.warning("cannot fetch a cluster file yet", extra={"reason": str(error)})
                 self.trouble = str(error)
             else:
                 self.trouble = ""
 
     def _list(self, named: Collection[str]) -> set[str]:
-        """On the thread. What nobody went on with goes."""
+        """Return the digests of the complete contents, and delete abandoned files.
+
+        Runs on the worker thread.
+        """
         if not self.contents.directory.is_dir():
             return set()
-        here = set()
+        present = set()
         with self.contents.told():
             for path in self.contents.directory.iterdir():
-                if not path.suffix:  # whole
-                    here.add(path.name)
-                elif path.suffix == DAMAGED:  # while it is the only copy, somebody may want to rescue it
+                if not path.suffix:  # a complete content
+                    present.add(path.name)
+                # keep it while it is the only copy, so that the operator can recover data from it
+                elif path.suffix == DAMAGED:
                     if path.stem not in named or path.with_suffix("").exists():
                         path.unlink()
                 elif time.time() - path.stat().st_mtime > UNFINISHED_S and path.stem not in self._open:
                     path.unlink()
-        return here
+        return present
 
-    # For this gateway
+    # Local requests
 
     async def add(self, reference: FileReference) -> None:
-        """Have a new content, which is here, on the disks of a majority. Raises as `FileExchange.deliver`."""
+        """Replicate a new local content to a majority. Raises `NoAnswer` or `StorageError`."""
         self._unused.pop(reference.digest, None)
         await self.exchange.deliver(reference)
 
     async def have(self, reference: FileReference) -> None:
-        """Have an intact content here, however many ask for it. Raises `NoAnswer`, `StorageError`."""
+        """Ensure that an intact copy is stored locally.
+
+        Concurrent calls share one fetch. Raises `NoAnswer` or `StorageError`.
+        """
         digest = reference.digest
         while not await self.worker.run(lambda: self._checked.verify(digest)):
             if self._is_pushed(digest):
@@ -182,18 +203,19 @@ class MemberFiles:
             if task is None:
                 task = self._fetching[digest] = asyncio.ensure_future(self._fetch(reference))
                 task.add_done_callback(lambda _: self._fetching.pop(digest))
-                task.add_done_callback(lambda done: done.cancelled() or done.exception())  # if nobody waits
+                # mark the exception as retrieved
+                task.add_done_callback(lambda done: done.cancelled() or done.exception())
             await asyncio.wait([task])
             if not (task.cancelled() and self._is_pushed(digest)):
                 task.result()
                 return
 
     def _is_pushed(self, digest: str) -> bool:
-        """Whether somebody is sending this content piece by piece."""
+        """Return whether a client or member is currently uploading this content."""
         return digest in self._pushed and self._clock.monotonic_ns() - self._pushed[digest] < PUSHED_NS
 
     async def make_room(self) -> None:
-        """A member has all of them."""
+        """Do nothing, because a member keeps all contents."""
 
     async def _fetch(self, reference: FileReference) -> None:
         await self.worker.run(lambda: self._set_down(reference.digest))
@@ -203,69 +225,74 @@ class MemberFiles:
         if digest in self._open:
             self._open.pop(digest).close()
 
-    # For others
+    # Requests from clients and other members
 
-    def answer(self, id_: int, what: FileAsk, reply: _Told) -> None:
-        """`reply` is called once."""
+    def answer(self, id_: int, request: FileAsk, reply: _Told) -> None:
+        """Handle a file request, and call `reply` once."""
 
-        def done(found: Reply) -> None:
-            reply(found)
+        def done(response: Reply) -> None:
+            reply(response)
             self._wake()
 
         def failed(error: BaseException) -> None:
             if not isinstance(error, GatewayError):
-                _log.error("a file of the cluster cannot be kept or read", exc_info=error)
+                _log.error("cannot store or read a cluster file", exc_info=error)
             done(Reply(id_, None, str(error)))
 
-        def taken(found: Reply) -> None:
-            if found.outcome is not None and found.outcome.is_done:
-                self._pushed.pop(what.digest, None)
-            done(found)
+        def on_stored(response: Reply) -> None:
+            if response.outcome is not None and response.outcome.is_done:
+                self._pushed.pop(request.digest, None)
+            done(response)
 
-        if isinstance(what, ReadPiece):
-            self.worker.submit(lambda: self._read(id_, what), done=done, failed=failed)
+        if isinstance(request, ReadPiece):
+            self.worker.submit(lambda: self._read(id_, request), done=done, failed=failed)
             return
-        self._unused.pop(what.digest, None)
-        if isinstance(what, KeepPiece):
+        self._unused.pop(request.digest, None)
+        if isinstance(request, KeepPiece):
             self._before_piece(
-                what, lambda: self.worker.submit(lambda: self._take(id_, what), done=taken, failed=failed)
+                request,
+                lambda: self.worker.submit(lambda: self._take(id_, request), done=on_stored, failed=failed),
             )
             return
-        reference = FileReference(what.digest, what.size)
-        if isinstance(what, SpreadFile):
+        reference = FileReference(request.digest, request.size)
+        if isinstance(request, SpreadFile):
             done(self._spread(id_, reference))
             return
-        if what.waits:
+        if request.waits:
             self._launch("file for a reader", self._get_for_reader(id_, reference, done))
             return
-        if what.digest not in self._fetching:
+        if request.digest not in self._fetching:
             self._launch("file from another member", self._get(reference))
         self.worker.submit(
-            lambda: self._take(id_, KeepPiece(what.digest, what.size)), done=done, failed=failed
+            lambda: self._take(id_, KeepPiece(request.digest, request.size)), done=done, failed=failed
         )
 
-    def _before_piece(self, piece: KeepPiece, take: Callable[[], object]) -> None:
-        """End a fetch of the same content first: perhaps no member has it, and it comes from another site."""
-        if piece.data:
+    def _before_piece(self, chunk: KeepPiece, store_chunk: Callable[[], object]) -> None:
+        """Cancel a fetch of the same content before storing a chunk.
+
+        The upload may come from another site because no member has it.
+        """
+        if chunk.data:
             self._pushed = {digest: at for digest, at in self._pushed.items() if self._is_pushed(digest)}
-            self._pushed[piece.digest] = self._clock.monotonic_ns()
-        fetch = self._fetching.get(piece.digest)
-        if fetch is None or not piece.data:
-            take()
+            self._pushed[chunk.digest] = self._clock.monotonic_ns()
+        fetch = self._fetching.get(chunk.digest)
+        if fetch is None or not chunk.data:
+            store_chunk()
         else:
             fetch.cancel()
-            fetch.add_done_callback(lambda _: take())
+            fetch.add_done_callback(lambda _: store_chunk())
 
     def _spread(self, id_: int, reference: FileReference) -> Reply:
-        """Start to copy a content to a majority, or report how that has ended."""
+        """Start to copy a content to a majority, or report the result."""
         task = self._spreading.get(reference.digest)
         if task is None:
             task = self._spreading[reference.digest] = asyncio.ensure_future(self.add(reference))
-            task.add_done_callback(lambda done: done.cancelled() or done.exception())  # if nobody asks again
+            # mark the exception as retrieved
+            task.add_done_callback(lambda done: done.cancelled() or done.exception())
         if not task.done():
             return Reply(id_, Outcome(reference.size, is_done=False))
         del self._spreading[reference.digest]
-        error = "this member stops" if task.cancelled() else task.exception()
+        error = "this member is stopping" if task.cancelled() else task.exception()
         return Reply(id_, Outcome(reference.size, error="" if error is None else str(error) or repr(error)))
 
     async def _get(self, reference: FileReference) -> None:
@@ -290,35 +317,40 @@ class MemberFiles:
         finally:
             reply(Reply(id_, outcome))
 
-    def _read(self, id_: int, what: ReadPiece) -> Reply:
-        data = self._checked.read(what.digest, what.offset, min(what.count, PIECE_BYTES_MAX))
-        size = self.contents.size(what.digest)
+    def _read(self, id_: int, request: ReadPiece) -> Reply:
+        data = self._checked.read(request.digest, request.offset, min(request.count, PIECE_BYTES_MAX))
+        size = self.contents.size(request.digest)
         if data is None or size is None:
             return Reply(id_, Outcome(0, is_done=False))
-        return Reply(id_, Outcome(size), found=(Held(what.digest.encode(), data, size),))
+        return Reply(id_, Outcome(size), found=(Held(request.digest.encode(), data, size),))
 
-    def _take(self, id_: int, what: KeepPiece) -> Reply:
-        """What is here then; a piece that does not fit is not taken, and the answer says where to go on."""
-        size = self.contents.size(what.digest)
-        if size is not None and (size == what.size or self._checked.verify(what.digest)):
-            os.utime(self.contents.path(what.digest))
+    def _take(self, id_: int, request: KeepPiece) -> Reply:
+        """Append an uploaded chunk and reply with the stored size.
+
+        A chunk at the wrong offset is ignored; the reply shows where to resume.
+        """
+        size = self.contents.size(request.digest)
+        if size is not None and (size == request.size or self._checked.verify(request.digest)):
+            os.utime(self.contents.path(request.digest))
             return Reply(id_, Outcome(size))
-        checked_size(what.size)
-        content = self._open.get(what.digest)
-        if what.digest in self._fetching or (content is None and not what.data and what.size):
-            return Reply(id_, Outcome(self.contents.come(what.digest), is_done=False))
+        checked_size(request.size)
+        content = self._open.get(request.digest)
+        if request.digest in self._fetching or (content is None and not request.data and request.size):
+            return Reply(id_, Outcome(self.contents.come(request.digest), is_done=False))
         if content is None:
             if len(self._open) >= OPEN_MAX:
                 self._open.pop(next(iter(self._open))).close()
-            content = self._open[what.digest] = self.contents.part(FileReference(what.digest, what.size))
+            content = self._open[request.digest] = self.contents.part(
+                FileReference(request.digest, request.size)
+            )
         try:
-            if what.offset == content.size:
-                content.add(what.data)
-            if content.size < what.size:
+            if request.offset == content.size:
+                content.add(request.data)
+            if content.size < request.size:
                 return Reply(id_, Outcome(content.size, is_done=False))
-            del self._open[what.digest]
-            content.keep(what.digest)
+            del self._open[request.digest]
+            content.keep(request.digest)
         except BaseException:
-            self._open.pop(what.digest, content).close()
+            self._open.pop(request.digest, content).close()
             raise
-        return Reply(id_, Outcome(what.size))
+        return Reply(id_, Outcome(request.size))

@@ -1,4 +1,6 @@
-"""What a member is given to work with, and what members say to each other beside their algorithm."""
+"""The I/O interface and snapshot policy of a member, and the messages that members exchange outside the
+algorithm.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +17,13 @@ from gateway.cluster.wire.commands import Outcome
 
 
 class SnapshotPolicy(msgspec.Struct, frozen=True, kw_only=True):
-    """When a snapshot is taken, and how much log stays behind it for members that are a little behind."""
+    """When to take a snapshot, and how much log to retain for slightly lagging members."""
 
-    entries_max: int = 50_000  # applied since the last snapshot …
-    log_bytes_max: int = 32 << 20  # … or this much log: time for the next one
+    entries_max: int = 50_000  # take a snapshot after this many applied entries
+    log_bytes_max: int = 32 << 20  # or when the log reaches this size
     entries_kept: int = 5_000
     part_bytes: int = PART_BYTES
-    large_bytes: int = 32 << 20  # of a store from which `is_worthwhile` spaces its snapshots
+    large_bytes: int = 32 << 20  # store size above which `is_worthwhile` defers snapshots
 
     def is_worthwhile(self, *, store_bytes: int, applied_bytes: int) -> bool:
         """Return whether enough was applied since the last snapshot to write a store of this size again.
@@ -32,13 +34,13 @@ class SnapshotPolicy(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """A request for the member that leads, as `Request` travels."""
+    """An encoded `Request` that is forwarded to the leader."""
 
     data: bytes
 
 
 class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Its answer."""
+    """The leader's response to a `Forward`."""
 
     id: int
     answer: Outcome | None
@@ -46,42 +48,48 @@ class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Join(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """A new member wants to take part, and has applied so much: first it learns, then it votes."""
+    """A new member's request to join, with its applied index.
+
+    It becomes a learner first, and then a voter.
+    """
 
     applied: int
 
 
 OurMessage: TypeAlias = Forward | Forwarded | Join | Outline | WantParts | GotPart
-"""What members say to each other beside their algorithm."""
+"""The messages that members exchange in addition to those of the consensus algorithm."""
 
 
 class MemberIO(Protocol):
-    """What a member does things with."""
+    """The network and disk operations that a member needs."""
 
     def post(self, to: NodeId, group: GroupId, message: Any) -> None:
-        """Send, or lose."""
+        """Send a message. Delivery is not guaranteed."""
         ...
 
     def post_snapshot(self, to: NodeId, group: GroupId, *, term: int, ended: Callable[[bool], None]) -> None:
-        """Send the newest snapshot, aside; `ended(is_taken)`."""
+        """Send the newest snapshot in the background, and call `ended` with whether it was accepted."""
         ...
 
     def read_snapshot(self, group: GroupId, done: Callable[[bytes | None], None]) -> None:
-        """The newest one, aside."""
+        """Read the newest snapshot in the background, and pass it to `done`."""
         ...
 
     def save_snapshot(
         self, group: GroupId, make: Callable[[], bytes | NewSnapshot], saved: Callable[[], None]
     ) -> None:
-        """Make it durable, aside, where `make()` gives its bytes: to hash a large store takes its time."""
+        """Save a snapshot durably in the background.
+
+        `make` also runs there, because hashing a large store is slow.
+        """
         ...
 
     def read_log(
         self, group: GroupId, first: int, upto: int, bytes_max: int, done: Callable[[list[Record]], None]
     ) -> None:
-        """`MemberLog.read`, aside."""
+        """Call `MemberLog.read` in the background, and pass the result to `done`."""
         ...
 
     def wake(self) -> None:
-        """Call `pump` soon."""
+        """Schedule a call of `pump`."""
         ...

@@ -1,4 +1,4 @@
-"""What a member keeps of its own starts and of the other members, so that nobody forgets unnoticed.
+"""A member's record of its own runs and those of the other members, used to detect lost state.
 
 See `gateway.cluster.wire.runs`.
 """
@@ -21,28 +21,29 @@ from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile
 
 FILE: Final = "runs"
-PLACE: Final = "place"  # an empty file: a copy of the directory has another one
-SAVE_NS: Final = 5_000_000_000  # how old what is on disk of the others' logs may be
+PLACE: Final = "place"  # an empty marker file; its inode and ctime differ in a copy of the directory
+SAVE_NS: Final = 5_000_000_000  # interval for saving the other members' log lengths
 
 
 class MemoryLost(StorageError):
-    """This member does not know any more what it promised: it must not take part."""
+    """This member has lost acknowledged state and must not participate."""
 
 
 class Remembered(msgspec.Struct, frozen=True):
-    """What is on disk."""
+    """The content of the `runs` file."""
 
-    runs: tuple[Run, ...] = ()  # of this member, oldest first
-    records: int = 0  # of its log that were durable
-    seen: dict[NodeId, Seen] = {}  # of the others
-    place: str = ""  # what tells this directory from its copies
-    was_voter: bool = False  # whether this member ever had a vote: once it is taken out, it stays out
+    runs: tuple[Run, ...] = ()  # this member's runs, oldest first
+    records: int = 0  # number of durable records in its log
+    seen: dict[NodeId, Seen] = {}  # the last seen run of each other member
+    place: str = ""  # fingerprint that distinguishes this directory from its copies
+    # whether this member was ever a voter; if so, it does not rejoin after being removed
+    was_voter: bool = False
     origin: str | None = ""  # as in `Hello`; None until a joining member has learned it
     restore: int = 0  # as in `Hello`
 
 
 def runs_file(filesystem: FileSystem, directory: Path) -> WholeFile:
-    """Where it stands. `directory`: that of the member."""
+    """Return the `runs` file in a member's directory."""
     return WholeFile(filesystem, directory / FILE)
 
 
@@ -58,7 +59,10 @@ def begin_runs(filesystem: FileSystem, directory: Path, *, origin: str | None = 
 
 
 class MemoryCheck:
-    """`begin` first. `judge` whoever connects, and `hear` what they say of their logs."""
+    """Detects lost state.
+
+    Call `begin` first, then `judge` for each handshake and `hear` for each reported log length.
+    """
 
     def __init__(self, filesystem: FileSystem, directory: Path) -> None:
         self._file: Final = runs_file(filesystem, directory)
@@ -69,46 +73,50 @@ class MemoryCheck:
         self._saved = Remembered()
         self._place = ""
         self._origin: str | None = ""
-        self._origins: Final[dict[NodeId, str]] = {}  # of the others, while this member joins
+        # the origins that the others report while this member joins
+        self._origins: Final[dict[NodeId, str]] = {}
         self._restore = 0
-        self.is_provisional = True  # whether this member takes no part now
+        self.is_provisional = True  # true while this member is not participating
         self.was_voter = False
-        self.is_copy = False  # whether this directory was copied or put back, perhaps from an older one
-        self.records = 0  # of our log that are durable
+        self.is_copy = False  # whether this directory was copied or restored, so that it may be outdated
+        self.records = 0  # number of durable records in the local log
 
     def begin(self, records: int, run: int) -> None:
-        """A start: `records` of the log were found, `run` is a number at random. Blocking.
+        """Record a new run. `records` is the number of log records found, and `run` is a random ID. Blocking.
 
-        Raises `MemoryLost` where there were more, `StorageError` where the disk fails.
+        Raises `MemoryLost` if the log had more records before, and `StorageError` if the disk fails.
         """
         data = self._file.read()
-        kept = Remembered() if data is None else msgspec.json.decode(data, type=Remembered)
-        if records < kept.records:
+        state = Remembered() if data is None else msgspec.json.decode(data, type=Remembered)
+        if records < state.records:
             raise MemoryLost(
-                f"{self._directory / 'log'}: found {records} records, expected {kept.records} or more: a part"
-                " of the log is missing, and with it what this member promised"
+                f"{self._directory / 'log'}: found {records} records, expected {state.records} or more: part "
+                "of the log is missing, including data that this member acknowledged"
             )
-        number = kept.runs[-1].number + 1 if kept.runs else 1
-        self._runs = (*kept.runs, Run(number, run, records))[-RUNS_MAX:]
-        self._seen.update(kept.seen)
-        self._place, self.was_voter = kept.place, kept.was_voter
-        self._origin, self._restore = kept.origin, kept.restore
-        self.is_copy = bool(kept.place) and kept.place != self._find_place()
+        number = state.runs[-1].number + 1 if state.runs else 1
+        self._runs = (*state.runs, Run(number, run, records))[-RUNS_MAX:]
+        self._seen.update(state.seen)
+        self._place, self.was_voter = state.place, state.was_voter
+        self._origin, self._restore = state.origin, state.restore
+        self.is_copy = bool(state.place) and state.place != self._find_place()
         if not self.is_copy:
             self.settle()
         self.records = records
         self.save(self.to_save())
 
     def _find_place(self) -> str:
-        """A copy is another file, or at least changed at another time. Blocking."""
+        """Return the marker file's inode and ctime, at least one of which differs in a copy. Blocking."""
         try:
-            found = (self._directory / PLACE).stat()
+            status = (self._directory / PLACE).stat()
         except OSError:
             return "missing"
-        return f"{found.st_ino} {found.st_ctime_ns // 10**9}"  # not every file system keeps more
+        return f"{status.st_ino} {status.st_ctime_ns // 10**9}"  # some file systems store only whole seconds
 
     def settle(self) -> None:
-        """This is the newest copy, as the others confirm. Blocking; `save` follows. Raises `StorageError`."""
+        """Mark this directory as the current copy, once the others have confirmed it.
+
+        Blocking; call `save` next. Raises `StorageError`.
+        """
         path = self._directory / PLACE
         if self._find_place() == "missing":
             try:
@@ -118,18 +126,18 @@ class MemoryCheck:
                 finally:
                     file.close()
             except OSError as error:
-                raise StorageError(f"{path}: cannot be written: {error.strerror or error}") from error
+                raise StorageError(f"cannot write {path}: {error.strerror or error}") from error
         self._place, self.is_copy = self._find_place(), False
 
     @property
     def is_new(self) -> bool:
-        """Whether this member never took part before, as far as it knows."""
+        """Whether this member has never participated before, as far as it knows."""
         return self._runs[0].number == len(self._runs) == 1 and not self._runs[0].records
 
-    # What is on disk
+    # Persistence
 
     def to_save(self) -> Remembered:
-        """As it is now."""
+        """Return the current state for `save`."""
         return Remembered(
             self._runs,
             self.records,
@@ -140,28 +148,31 @@ class MemoryCheck:
             self._restore,
         )
 
-    def save(self, kept: Remembered) -> None:
-        """Make it durable. From any thread; blocking. Raises `StorageError`."""
-        self._file.write(msgspec.json.encode(kept))
-        self._saved = kept
+    def save(self, state: Remembered) -> None:
+        """Write the state durably. Blocking; any thread may call it. Raises `StorageError`."""
+        self._file.write(msgspec.json.encode(state))
+        self._saved = state
 
     def is_save_due(self) -> bool:
-        """Whether somebody new was seen: that is written at once, the rest every `SAVE_NS`."""
+        """Return whether a change, such as a member's new run, must be saved at once.
+
+        Others are saved every `SAVE_NS`.
+        """
         saved = self._saved
         if (self.records and not saved.records) or self.was_voter != saved.was_voter:
             return True
         return self._origin != saved.origin or any(
-            node not in saved.seen or saved.seen[node].id != one.id for node, one in self._seen.items()
+            node not in saved.seen or saved.seen[node].id != seen.id for node, seen in self._seen.items()
         )
 
     def is_changed(self) -> bool:
-        """Whether anything is not on disk yet."""
+        """Return whether there are unsaved changes."""
         return self._saved.records != self.records or self._saved.seen != self._seen
 
-    # Greeting
+    # Handshake
 
     def greet(self, hello: Hello) -> Hello:
-        """With what others want to know of us."""
+        """Return `hello` with this member's runs, log length and origin added."""
         seen = self._seen.get(hello.to)
         return msgspec.structs.replace(
             hello,
@@ -174,11 +185,13 @@ class MemoryCheck:
         )
 
     def judge_origin(self, hello: Hello) -> str:
-        """Return the refusal for a member of another cluster with this name, or "" for any other member."""
-        own = self.greet(Hello(hello.version, hello.cluster, hello.to, hello.sender))
-        if not is_foreign(own, hello):
+        """Return the rejection reason for a member of another cluster with the same name, or "" for any other
+        member.
+        """
+        own_hello = self.greet(Hello(hello.version, hello.cluster, hello.to, hello.sender))
+        if not is_foreign(own_hello, hello):
             return ""
-        return foreign_refusal(is_restored=bool(self._origin), is_number_used=own.seen is not None)
+        return foreign_refusal(is_restored=bool(self._origin), is_number_used=own_hello.seen is not None)
 
     def learn_origin(self, hello: Hello, others: Collection[NodeId]) -> None:
         """Let a joining member adopt the origin that most of the other members report."""
@@ -188,17 +201,17 @@ class MemoryCheck:
                 self._origin = hello.origin
 
     def is_premature(self, hello: Hello) -> bool:
-        """Return whether a joining member must ignore an objection until its sender takes part.
+        """Return whether a joining member must ignore a report of lost state until its sender participates.
 
-        It may come from a member of the predecessor cluster, which never takes part again.
+        It may come from a member of the predecessor cluster, which never participates again.
         """
         return self._origin is None and hello.is_provisional and bool(self.own_loss(hello))
 
     def judge(self, hello: Hello) -> str:
-        """Return what a member lacks of what we saw of it, or "" if it may take part.
+        """Return which previously seen state a member has lost, or "" if it may participate.
 
-        A provisional run is remembered only with its first messages. Until then it has promised nothing, and
-        it may be a stale copy that another member refuses.
+        A provisional run is recorded only with its first messages. Until then it has promised nothing, and it
+        may be a stale copy that another member rejects.
         """
         sender = hello.sender
         reason = what_is_forgotten(self._seen.get(sender), hello.runs, hello.records)
@@ -212,11 +225,14 @@ class MemoryCheck:
         return ""
 
     def own_loss(self, hello: Hello) -> str:
-        """What we lack of what another member saw of us."""
+        """Return which state this member has lost according to another member's handshake, or ""."""
         return what_is_forgotten(hello.seen, self._runs, self.records)
 
     def hear(self, hello: Hello, records: int) -> bool:
-        """Messages of a member, which has so many durable records. False: a newer run of it is here."""
+        """Record the number of durable records that a member reports.
+
+        Return False if a newer run of it is known.
+        """
         if not hello.runs:
             return True
         run, seen = hello.runs[-1], self._seen.get(hello.sender)

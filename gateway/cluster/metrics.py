@@ -13,19 +13,19 @@ def cluster_families(cluster: ClusterView) -> Iterator[Family]:
     is_in = cluster.state != "stopped"
     reached = sum(member.is_connected for member in cluster.members)
     for name, text, value in (
-        ("up", "1 while this gateway takes part in the cluster", is_in),
-        ("leader", "1 while this gateway leads", is_in and cluster.leader == cluster.member),
+        ("up", "1 while this gateway participates in the cluster", is_in),
+        ("leader", "1 while this gateway is the leader", is_in and cluster.leader == cluster.member),
         (
             "leader_known",
-            "1 while there is a leader; 0: nothing can be written",
+            "1 while there is a leader; 0 means that writes are impossible",
             bool(cluster.leader),
         ),
-        ("members_reached", "Members that take part, including this one", reached),
+        ("members_reached", "Participating members, including this one", reached),
         ("members_spare", "How many more members may fail", cluster.survives),
         ("keys", "Keys in the store", cluster.keys),
         (
             "behind_entries",
-            "Decided entries that are not applied here yet",
+            "Committed entries that this member has not applied yet",
             cluster.committed - cluster.applied,
         ),
     ):

@@ -1,6 +1,6 @@
-"""Everything a gateway is in a cluster.
+"""A gateway's cluster node: its members in all groups, which share one log.
 
-Its groups on one log. No threads or sockets: those are its `MemberIO`.
+Threads and sockets are behind `MemberIO`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from gateway.disk.writer import Notify
 
 _log = logging.getLogger("gateway.cluster")
 
-ID_SPACE: Final = 1 << 62  # requests are numbered from a random place, so that no two runs share any
+ID_SPACE: Final = 1 << 62  # request IDs start at a random point in this range, so that runs do not share any
 
 
 _KEEPING: Final = SnapshotPolicy()
@@ -39,14 +39,17 @@ _REPLACE: Final = "remove it from the cluster and add it as a new member"
 
 
 class GroupSpec(msgspec.Struct, frozen=True):
-    """One group as it began."""
+    """A group's initial membership and its algorithm."""
 
     members: Members
     algorithm: Algorithm
 
 
 class Node:
-    """`open` first; then `member(group)` to ask things, `tick` and `pump` to let them happen."""
+    """The members of one gateway.
+
+    Call `open` first, submit requests to `members`, and drive them with `tick` and `pump`.
+    """
 
     def __init__(
         self,
@@ -64,9 +67,9 @@ class Node:
         keeping: SnapshotPolicy = _KEEPING,
         is_joining: bool = False,
     ) -> None:
-        """`seed` decides time-outs and the numbers of requests: another one at each start.
+        """`seed` randomises timeouts and request IDs, and must differ at each start.
 
-        `is_joining`: this member is not one of those that the groups began with.
+        `is_joining` means that this member is not in the groups' initial membership.
         """
         self.node: Final = node
         self.directory: Final = directory
@@ -89,9 +92,9 @@ class Node:
         self._keeping: Final = keeping
 
     def open(self, now_ns: int) -> None:
-        """Read what is there and take part again. Blocking.
+        """Load the log and the snapshots, and start the members. Blocking.
 
-        Raises `StorageError` where the disk cannot be read, or where it lost what this member promised.
+        Raises `StorageError` if the disk cannot be read, or if acknowledged state was lost.
         """
         reading = _Reading({group: spec.algorithm.fold(spec.members) for group, spec in self._groups.items()})
         self.snapshots.open()
@@ -100,29 +103,35 @@ class Node:
         if loss is not None:
             folds = self._quarantine(loss, reading)
         elif reading.broken:
-            raise StorageError(f"{self.directory}: {reading.broken}, though no record is missing or spoiled")
+            raise StorageError(
+                f"{self.directory}: {reading.broken}, although no record is missing or corrupted"
+            )
         for group, fold in folds.items():
             self._start(group, fold, now_ns)
 
     def _quarantine(self, loss: Loss, reading: _Reading) -> dict[GroupId, Fold]:
-        """Begin again from snapshots, without votes, where it is known what was promised."""
+        """Restart all groups from their snapshots, without voting.
+
+        Raises `MemoryLost` if a group's last promise is unknown.
+        """
         records: list[tuple[GroupId, list[Record]]] = []
         for group, spec in self._groups.items():
             promise = spec.algorithm.quarantine(reading.promise_of(group, loss))
             if promise is None:
                 raise MemoryLost(
-                    f"{self.directory}: {'; '.join(loss.reasons)}: what this member promised in group {group}"
-                    f" is lost with it; {_REPLACE}"
+                    f"{self.directory}: {'; '.join(loss.reasons)}: this member's acknowledged state in "
+                    f"group {group} is lost; {_REPLACE}"
                 )
             records.append((group, [promise]))
         _log.error(
-            "a part of the cluster's log is lost: this member does not vote until others have sent it again",
+            "part of the cluster log is lost: this member does not vote until the other members have "
+            "resent it",
             extra={"directory": str(self.directory), "found": "; ".join(loss.reasons)},
         )
         self.log.begin_again(records)
         folds = {group: spec.algorithm.fold(spec.members) for group, spec in self._groups.items()}
-        for group, own in records:
-            folds[group].add(own[0])
+        for group, group_records in records:
+            folds[group].add(group_records[0])
         return folds
 
     def _start(self, group: GroupId, fold: Fold, now_ns: int) -> None:
@@ -130,17 +139,18 @@ class Node:
         if data is not None:
             snapshot, _ = read_header(data)
             fold.settle(snapshot)
-        chance = self._chance
+        rng = self._chance
         algorithm = self._groups[group].algorithm
-        strategy = algorithm.start(self.node, fold, seed=chance.below(ID_SPACE), now_ns=now_ns)
+        strategy = algorithm.start(self.node, fold, seed=rng.below(ID_SPACE), now_ns=now_ns)
         if data is None:
             store = Store(keeps_insertion_order=doubter(strategy) is not None)
         else:
             store = store_from(data, snapshot, self.node, strategy)
-        if (decided := strategy.audit().committed) > store.applied:  # else it would go on with another state
+        # continuing would make its store diverge from the others
+        if (decided := strategy.audit().committed) > store.applied:
             raise MemoryLost(
-                f"{self.directory}: the log of group {group} begins behind entry {decided}, and no snapshot"
-                f" has what was before it; {_REPLACE}"
+                f"{self.directory}: the log of group {group} begins after entry {decided}, and no snapshot "
+                f"covers the earlier entries; {_REPLACE}"
             )
         member = self.members[group] = Member(
             self.node,
@@ -149,7 +159,7 @@ class Node:
             store=store,
             log=self.log,
             member_io=self._io,
-            first_id=1 + chance.below(ID_SPACE),
+            first_id=1 + rng.below(ID_SPACE),
             keeping=self._keeping,
             is_joining=self._is_joining,
         )
@@ -163,29 +173,29 @@ class Node:
     # Running
 
     def tick(self, now_ns: int) -> None:
-        """Time has passed."""
+        """Handle the timeouts of all members."""
         for member in self.members.values():
             member.tick(now_ns)
 
     def deadline_ns(self) -> int | None:
-        """When `tick` has something to do."""
+        """Return when `tick` is next due, or None."""
         dues = [due for member in self.members.values() if (due := member.deadline_ns()) is not None]
         return min(dues) if dues else None
 
     def pump(self, now_ns: int) -> None:
-        """Carry out everything there is to do now. Raises `StorageError` once the log has failed."""
+        """Execute the pending actions of all members. Raises `StorageError` if the log has failed."""
         if self.log.writer.failure is not None:  # a member with nothing to write would never notice
             raise self.log.writer.failure
         for member in self.members.values():
             member.pump(now_ns)
 
     def close(self) -> None:
-        """Make durable what waits. Raises `StorageError` where that failed."""
+        """Sync the queued records and close the log. Raises `StorageError` if that fails."""
         self.log.close()
 
 
 class _Reading:
-    """What is read at a start."""
+    """Replays the log into each group's `Fold` at startup."""
 
     def __init__(self, folds: dict[GroupId, Fold]) -> None:
         self.folds: Final = folds
@@ -193,23 +203,25 @@ class _Reading:
         self._promises: dict[GroupId, tuple[int, Record]] = {}
         self._last: dict[GroupId, Found] = {}
 
-    def take(self, found: Found) -> None:
-        """One record; those of groups that are gone are passed over."""
-        group, record = found.group, found.record
+    def take(self, recovered: Found) -> None:
+        """Apply one record. Records of groups that no longer exist are skipped."""
+        group, record = recovered.group, recovered.record
         fold = self.folds.get(group)
         if fold is None:
             return
         if record.kind == Kind.STATE:
-            self._promises[group] = (found.number, record)
-        self._last[group] = found
+            self._promises[group] = (recovered.number, record)
+        self._last[group] = recovered
         if not self.broken:
             try:
                 fold.add(record)
-            except InvariantError as error:  # behind a loss, which is told at the end
+            except InvariantError as error:  # expected after a loss, which is reported at the end
                 self.broken = str(error)
 
     def promise_of(self, group: GroupId, loss: Loss) -> Record | None:
-        """The newest promise, where a record behind the loss says that it is the newest."""
+        """Return a group's newest promise if a record after the loss confirms that it is the newest,
+        otherwise None.
+        """
         last = self._last.get(group)
         if last is None or last.number <= loss.after:
             return None

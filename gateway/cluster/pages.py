@@ -1,4 +1,4 @@
-"""The pages of the cluster's members, and of the applications that use its store."""
+"""The console pages for the cluster's members and for the applications that use its store."""
 
 from __future__ import annotations
 
@@ -17,20 +17,22 @@ async def show_cluster(request: PageRequest) -> dict[str, Any]:
     return {"cluster": status.get("cluster"), "may_act": request.visitor.may("engineer")}
 
 
-async def show_applications(asked: PageRequest) -> dict[str, Any]:
-    """What its template needs."""
-    applications = await asked.read("/applications")
-    return {"applications": [{**one, "fields": _fields_of(one)} for one in applications]}
-
-
-def _fields_of(one: dict[str, Any]) -> dict[str, Any]:
-    """What the form shows for a change."""
+async def show_applications(request: PageRequest) -> dict[str, Any]:
+    """Return the applications, each with the field values for its edit form."""
+    applications = await request.read("/applications")
     return {
-        "id": one["id"],
-        "may": "\n".join(one["may"]),
-        "until_ms": one["until_ms"] or "",
-        "stored_bytes_max": one["stored_bytes_max"] / 1e6 or "",
-        "calls_per_s": one["calls_per_s"] or "",
+        "applications": [{**application, "fields": _fields_of(application)} for application in applications]
+    }
+
+
+def _fields_of(application: dict[str, Any]) -> dict[str, Any]:
+    """Return the field values for an application's edit form."""
+    return {
+        "id": application["id"],
+        "may": "\n".join(application["may"]),
+        "until_ms": application["until_ms"] or "",
+        "stored_bytes_max": application["stored_bytes_max"] / 1e6 or "",
+        "calls_per_s": application["calls_per_s"] or "",
     }
 
 
@@ -39,7 +41,7 @@ PAGES: Final = (
         path="/system/cluster",
         template="cluster.html",
         show=show_cluster,
-        system=SystemEntry("Cluster", "who takes part, who leads", _has_cluster),
+        system=SystemEntry("Cluster", "members and leader", _has_cluster),
         order=10,
         scripts=("cluster.js",),
     ),
@@ -49,7 +51,7 @@ PAGES: Final = (
         show=show_applications,
         role="administrator",
         system=SystemEntry(
-            "Applications", "programs that use the site's store, and what each may do", _has_cluster
+            "Applications", "programs that use the site's store, and their permissions", _has_cluster
         ),
         order=75,
         scripts=("forms.js",),

@@ -1,8 +1,8 @@
-"""A state in parts, for members that do not trust each other.
+"""Transfers snapshots in parts between PBFT members, which do not trust each other.
 
-Whoever is behind hears what the state consists of, which f + 1 members have signed; takes over what is equal
-in his own newest snapshot, and asks for the rest, from one member after the other. Each part is checked as it
-comes: a liar costs one part, not all.
+A lagging member receives an outline of the snapshot, whose digest f + 1 members have signed. It reuses the
+identical parts of its own newest snapshot, and requests the rest from one member after another. Each part is
+verified on arrival, so a lying member wastes one part, not the whole transfer.
 """
 
 from __future__ import annotations
@@ -17,33 +17,33 @@ import msgspec
 from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.snapshots import read_header
 
-PART_BYTES: Final = 128 << 10  # the same on every member: what they sign depends on it
-ASKED_MAX: Final = 16  # parts at once
-PATIENCE_NS: Final = 1_000_000_000  # without a part that was asked for; then another member is asked
-KEPT_NS: Final = 10_000_000_000  # since anybody asked, or anything came
-_HASH_BYTES: Final = 32  # at the end of a snapshot: of everything before
+PART_BYTES: Final = 128 << 10  # must be the same on every member, because the signed digests depend on it
+ASKED_MAX: Final = 16  # parts requested at once
+PATIENCE_NS: Final = 1_000_000_000  # if no requested part arrives within this time, another member is tried
+KEPT_NS: Final = 10_000_000_000  # an idle offer or fetch is discarded after this time
+_HASH_BYTES: Final = 32  # size of the checksum at the end of a snapshot
 
 
 class Outline(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """What a snapshot consists of: a SHA-256 of each part. Its own is what checkpoints say."""
+    """The SHA-256 of each part of a snapshot. Checkpoints contain the digest of this outline."""
 
     index: int
     digests: tuple[bytes, ...]
 
     def digest(self) -> bytes:
-        """Of all of it."""
+        """Return the SHA-256 of the outline, which identifies the whole snapshot."""
         return hashlib.sha256(_ENCODER.encode(self)).digest()
 
 
 class WantParts(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """Some of them, by number."""
+    """A request for parts of a snapshot, by number."""
 
     index: int
     numbers: tuple[int, ...]
 
 
 class GotPart(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """One of them."""
+    """One part of a snapshot, sent in response to `WantParts`."""
 
     index: int
     number: int
@@ -55,7 +55,10 @@ _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
 def cut(data: bytes, part_bytes: int) -> tuple[Outline, list[bytes]]:
-    """A whole snapshot but for its checksum: the header, whose length changes, and pieces of the state."""
+    """Split a snapshot into its variable-length header and chunks of the state, omitting the checksum.
+
+    Return the outline and the parts.
+    """
     header, start = read_header(data)
     end = len(data) - _HASH_BYTES
     parts = [data[:start], *(data[at : min(at + part_bytes, end)] for at in range(start, end, part_bytes))]
@@ -63,7 +66,7 @@ def cut(data: bytes, part_bytes: int) -> tuple[Outline, list[bytes]]:
 
 
 class SnapshotOffer(msgspec.Struct):
-    """A snapshot that others ask for."""
+    """A snapshot that is being served to other members."""
 
     outline: Outline
     parts: list[bytes]
@@ -71,31 +74,31 @@ class SnapshotOffer(msgspec.Struct):
 
 
 class SnapshotFetch(msgspec.Struct):
-    """A snapshot of which parts are missing."""
+    """A snapshot that is being downloaded."""
 
     outline: Outline
     sources: deque[NodeId]
-    since_ns: int  # something came, or another member was asked
+    since_ns: int  # when a part last arrived or the source changed
     parts: dict[int, bytes] = msgspec.field(default_factory=dict)
     asked: set[int] = msgspec.field(default_factory=set)
-    is_stuck: bool = False  # nobody answers who has it
-    liars: set[NodeId] = msgspec.field(default_factory=set)  # they gave false parts
+    is_stuck: bool = False  # no member that has the snapshot responds
+    liars: set[NodeId] = msgspec.field(default_factory=set)  # members that sent invalid parts
 
-    def fill(self, known: list[bytes]) -> None:
-        """Take over what is equal."""
-        by_digest = {hashlib.sha256(part).digest(): part for part in known}
+    def fill(self, local_parts: list[bytes]) -> None:
+        """Reuse the given parts whose digests are in the outline."""
+        by_digest = {hashlib.sha256(part).digest(): part for part in local_parts}
         for number, digest in enumerate(self.outline.digests):
             if digest in by_digest:
                 self.parts[number] = by_digest[digest]
 
     def missing(self) -> tuple[int, ...]:
-        """The next ones to ask for."""
+        """Return the numbers of the next parts to request."""
         numbers = (number for number in range(len(self.outline.digests)) if number not in self.parts)
         return tuple(number for number, _ in zip(numbers, range(ASKED_MAX), strict=False))
 
 
 class Parts:
-    """One member's: it gives one snapshot at a time, and gets one."""
+    """One member's snapshot transfers. It serves one snapshot and downloads one at a time."""
 
     def __init__(
         self,
@@ -107,9 +110,11 @@ class Parts:
         ask_another: Callable[[], None],
         part_bytes: int,
     ) -> None:
-        """`read(done)`: our newest snapshot, aside. `take(sender, data, now_ns)`: a whole one came.
+        """`read(done)` loads the newest local snapshot in the background.
 
-        `ask_another()`: whoever offered one lied, and another member should.
+        `take(sender, data, now_ns)` receives a complete snapshot.
+
+        `ask_another()` requests an offer from another member after the only source has lied.
         """
         self._say: Final = say
         self._read: Final = read
@@ -119,10 +124,10 @@ class Parts:
         self._part_bytes: Final = part_bytes
         self._giving: SnapshotOffer | None = None
         self._getting: SnapshotFetch | None = None
-        self._now_ns = 0  # of the last tick
+        self._now_ns = 0  # time of the last tick
 
     def step(self, sender: NodeId, message: PartMessage, now_ns: int) -> None:
-        """Any of the three; never raises for what a member says."""
+        """Handle a transfer message. Never raises for invalid content."""
         if isinstance(message, Outline):
             self._on_outline(sender, message, now_ns)
         elif isinstance(message, WantParts):
@@ -131,48 +136,50 @@ class Parts:
             self._on_part(sender, message, now_ns)
 
     def tick(self, now_ns: int) -> None:
-        """Now and then: forget what nobody wants, and ask another one for what does not come."""
+        """Discard idle transfers, and switch to another source after a timeout. Call this regularly."""
         self._now_ns = now_ns
         if self._giving is not None and now_ns >= self._giving.until_ns:
             self._giving = None
-        getting = self._getting
-        if getting is None or now_ns < getting.since_ns + PATIENCE_NS:
+        fetch = self._getting
+        if fetch is None or now_ns < fetch.since_ns + PATIENCE_NS:
             return
-        if not getting.sources or getting.is_stuck:
-            if now_ns >= getting.since_ns + KEPT_NS:
+        if not fetch.sources or fetch.is_stuck:
+            if now_ns >= fetch.since_ns + KEPT_NS:
                 self._getting = None
             return
-        getting.is_stuck = len(getting.sources) == 1
-        getting.sources.rotate(-1)
-        getting.since_ns = now_ns
-        self._ask(getting, now_ns)
+        fetch.is_stuck = len(fetch.sources) == 1
+        fetch.sources.rotate(-1)
+        fetch.since_ns = now_ns
+        self._ask(fetch, now_ns)
 
-    # Giving
+    # Serving
 
     def offer(self, to: NodeId, after: int) -> None:
-        """Our newest snapshot; or the one that others get now, where that reaches further than `after`."""
-        giving = self._giving
-        if giving is not None and giving.outline.index > after:
-            giving.until_ns = self._now_ns + KEPT_NS
-            self._say(to, giving.outline)
+        """Offer a member the snapshot being served if its index is above `after`, otherwise
+        the newest one.
+        """
+        offer = self._giving
+        if offer is not None and offer.outline.index > after:
+            offer.until_ns = self._now_ns + KEPT_NS
+            self._say(to, offer.outline)
             return
 
-        def found(data: bytes | None) -> None:
+        def on_read(data: bytes | None) -> None:
             if data is not None:
                 self._giving = SnapshotOffer(*cut(data, self._part_bytes), self._now_ns + KEPT_NS)
                 self._say(to, self._giving.outline)
 
-        self._read(found)
+        self._read(on_read)
 
     def _on_want(self, sender: NodeId, message: WantParts, now_ns: int) -> None:
-        giving = self._giving
-        if giving is not None and giving.outline.index == message.index:
-            giving.until_ns = now_ns + KEPT_NS
+        offer = self._giving
+        if offer is not None and offer.outline.index == message.index:
+            offer.until_ns = now_ns + KEPT_NS
             for number in message.numbers[:ASKED_MAX]:
-                if 0 <= number < len(giving.parts):
-                    self._say(sender, GotPart(message.index, number, giving.parts[number]))
+                if 0 <= number < len(offer.parts):
+                    self._say(sender, GotPart(message.index, number, offer.parts[number]))
 
-    # Getting
+    # Downloading
 
     def _on_outline(self, sender: NodeId, outline: Outline, now_ns: int) -> None:
         before = self._getting
@@ -183,57 +190,59 @@ class Parts:
                 self._add_source(before, sender, now_ns)
             return
         if before is not None and before.sources and not before.is_stuck:
-            return  # it is on its way
+            return  # another snapshot is already being downloaded
         if not self._is_vouched(outline.index, outline.digest()):
             return
-        getting = self._getting = SnapshotFetch(outline, deque([sender]), now_ns)
+        fetch = self._getting = SnapshotFetch(outline, deque([sender]), now_ns)
         if before is not None:
-            getting.liars = before.liars
-            getting.fill([*before.parts.values()])
+            fetch.liars = before.liars
+            fetch.fill([*before.parts.values()])
 
-        def found(data: bytes | None) -> None:
+        def on_read(data: bytes | None) -> None:
             if data is not None:
-                getting.fill(cut(data, self._part_bytes)[1])
-            if self._getting is getting:
-                self._ask(getting, now_ns)
+                fetch.fill(cut(data, self._part_bytes)[1])
+            if self._getting is fetch:
+                self._ask(fetch, now_ns)
 
-        self._read(found)
+        self._read(on_read)
 
-    def _add_source(self, getting: SnapshotFetch, sender: NodeId, now_ns: int) -> None:
-        """One more has it: asked at once where nobody else gives anything."""
-        if getting.sources and not getting.is_stuck:
-            getting.sources.append(sender)
+    def _add_source(self, fetch: SnapshotFetch, sender: NodeId, now_ns: int) -> None:
+        """Add a member that has the snapshot, and request parts from it at once if no other
+        source responds.
+        """
+        if fetch.sources and not fetch.is_stuck:
+            fetch.sources.append(sender)
             return
-        getting.sources.appendleft(sender)
-        getting.since_ns, getting.is_stuck = now_ns, False
-        self._ask(getting, now_ns)
+        fetch.sources.appendleft(sender)
+        fetch.since_ns, fetch.is_stuck = now_ns, False
+        self._ask(fetch, now_ns)
 
-    def _ask(self, getting: SnapshotFetch, now_ns: int) -> None:
-        missing = getting.missing()
-        source = getting.sources[0]
+    def _ask(self, fetch: SnapshotFetch, now_ns: int) -> None:
+        missing = fetch.missing()
+        source = fetch.sources[0]
         if missing:
-            getting.asked = set(missing)
-            self._say(source, WantParts(getting.outline.index, missing))
+            fetch.asked = set(missing)
+            self._say(source, WantParts(fetch.outline.index, missing))
             return
         self._getting = None
-        body = b"".join(getting.parts[number] for number in range(len(getting.parts)))
+        body = b"".join(fetch.parts[number] for number in range(len(fetch.parts)))
         self._take(source, body + hashlib.sha256(body).digest(), now_ns)
 
     def _on_part(self, sender: NodeId, message: GotPart, now_ns: int) -> None:
-        getting = self._getting
-        if getting is None or message.index != getting.outline.index or message.number not in getting.asked:
+        fetch = self._getting
+        if fetch is None or message.index != fetch.outline.index or message.number not in fetch.asked:
             return
-        if hashlib.sha256(message.data).digest() != getting.outline.digests[message.number]:
-            if sender in getting.sources:
-                getting.sources.remove(sender)
-                getting.liars.add(sender)
-                if getting.sources:
-                    self._ask(getting, now_ns)
+        if hashlib.sha256(message.data).digest() != fetch.outline.digests[message.number]:
+            if sender in fetch.sources:
+                fetch.sources.remove(sender)
+                fetch.liars.add(sender)
+                if fetch.sources:
+                    self._ask(fetch, now_ns)
                 else:
                     self._ask_another()
             return
-        getting.parts[message.number] = message.data
-        getting.asked.discard(message.number)
-        getting.since_ns, getting.is_stuck = now_ns, False
-        if not getting.asked and getting.sources:
-            self._ask(getting, now_ns)
+        fetch.parts[message.number] = message.data
+        fetch.asked.discard(message.number)
+        fetch.since_ns, fetch.is_stuck = now_ns, False
+        if not fetch.asked and fetch.sources:
+            self._ask(fetch, now_ns)

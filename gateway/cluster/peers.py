@@ -1,4 +1,4 @@
-"""What goes out to other members: one connection to each, and one more for a snapshot."""
+"""Outgoing connections to the other members: one to each for messages, and another for a snapshot."""
 
 from __future__ import annotations
 
@@ -34,32 +34,32 @@ from gateway.disk.written_formats import version_to_write
 _log = logging.getLogger("gateway.cluster")
 
 _FIRST_WAIT_S: Final = 0.05
-_LIMIT_WAIT_S: Final = 2.0  # a member that comes back must be heard soon
+_LIMIT_WAIT_S: Final = 2.0  # short, so that a member that comes back is reconnected soon
 WAITING: Final = Bound(
     noun="cluster_peer",
     unit="bytes",
-    what="data for another member that are not sent yet",
-    beyond="messages are dropped, and sent again by the algorithm",
+    what="data queued for another member",
+    beyond="messages are dropped, and the algorithm resends them",
     lost_unit="messages",
     labels=("member",),
 )
 
 
 class MemberAddress(msgspec.Struct, frozen=True):
-    """Where a member is reached."""
+    """A member's network address."""
 
     host: str
     port: int
 
 
 class _Peer:
-    """Our connection to one member. An `Owner`."""
+    """The outgoing connection to one member. Implements `Owner`."""
 
     def __init__(
         self,
         identity: Identity,
         node: NodeId,
-        place: MemberAddress,
+        address: MemberAddress,
         *,
         memory: MemoryCheck,
         clock: Clock,
@@ -70,11 +70,11 @@ class _Peer:
         self.refusal = ""
         self._memory: Final = memory
         opener = TcpOpener(
-            place.host, place.port, tls=identity.client, server_name=name_of(identity.cluster, node)
+            address.host, address.port, tls=identity.client, server_name=name_of(identity.cluster, node)
         )
         self._lost: Final = lost
         self._answered: Final = answered
-        self.place: Final = place
+        self.place: Final = address
         self.node: Final = node
         self.endpoint: Final = Endpoint(
             f"member {node}",
@@ -85,12 +85,12 @@ class _Peer:
         )
 
     def link_up(self) -> None:
-        """Say who we are."""
+        """Send the handshake."""
         self.session.hello = self._memory.greet(self.session.hello)
         self.session.connect()
 
     def link_events(self, events: list[Event]) -> None:
-        """Welcome, or not."""
+        """Handle the member's acceptance or rejection of the handshake."""
         for event in events:
             if isinstance(event, Accepted):
                 self.refusal = ""
@@ -99,20 +99,23 @@ class _Peer:
             elif isinstance(event, Rejected):
                 if event.reason != self.refusal:
                     self.refusal = event.reason
-                    _log.error("a member refuses us", extra={"member": self.node, "reason": event.reason})
+                    _log.error(
+                        "another member rejected this member",
+                        extra={"member": self.node, "reason": event.reason},
+                    )
                     self._answered()
                 self.endpoint.drop(event.reason)
 
     def link_closing(self) -> None:
-        """Nothing to say."""
+        """Do nothing, because the protocol has no closing message."""
 
-    def link_down(self, reason: str) -> None:  # noqa: ARG002 - the endpoint says it
-        """What was on its way may be lost."""
+    def link_down(self, reason: str) -> None:  # noqa: ARG002 - the endpoint logs it
+        """Report the member as unreachable, because messages in flight may be lost."""
         self._lost(self.node)
 
 
 class _Courier:
-    """Brings one snapshot. An `Owner`."""
+    """A connection that sends one snapshot. Implements `Owner`."""
 
     def __init__(self, session: SnapshotSender) -> None:
         self.session: Final = session
@@ -120,11 +123,11 @@ class _Courier:
         self.pump: Pump | None = None
 
     def link_up(self) -> None:
-        """Say what comes."""
+        """Send the handshake, which announces the snapshot."""
         self.session.connect()
 
     def link_events(self, events: list[Event]) -> None:
-        """Taken, or not: both end it."""
+        """Close the connection once the snapshot is accepted or rejected."""
         for event in events:
             if isinstance(event, SnapshotTaken | Rejected):
                 self.is_taken = isinstance(event, SnapshotTaken)
@@ -132,18 +135,21 @@ class _Courier:
                 self.pump.drop("done")
 
     def link_closing(self) -> None:
-        """Nothing to say."""
+        """Do nothing, because the protocol has no closing message."""
 
     def link_down(self, reason: str) -> None:
-        """It is over, either way."""
+        """Do nothing, because the sending task waits for the connection to close."""
 
 
 Place = MemberAddress
-"""The name under which programs know it."""
+"""The released name of `MemberAddress`."""
 
 
 class Peers:
-    """All other members. `spawn` keeps tasks running, `launch` one that ends."""
+    """The connections to all other members.
+
+    `spawn` starts a long-running task, and `launch` a one-off task.
+    """
 
     def __init__(
         self,
@@ -156,7 +162,7 @@ class Peers:
         spawn: Callable[[str, Callable[[], Coroutine[Any, Any, None]]], None],
         launch: Launch,
     ) -> None:
-        """`accepted` is called when a member accepts this one, and when it refuses it for a new reason."""
+        """`accepted` is called when a member accepts this one, and when it rejects it for a new reason."""
         self.identity: Final = identity
         self._memory: Final = memory
         self._lost: Final = lost
@@ -166,13 +172,13 @@ class Peers:
         self._launch: Final = launch
         self._peers: dict[NodeId, _Peer] = {}
 
-    def connect(self, node: NodeId, place: MemberAddress) -> None:
-        """Keep a connection to a member from now on."""
+    def connect(self, node: NodeId, address: MemberAddress) -> None:
+        """Maintain a connection to a member from now on."""
         if node != self.identity.node and node not in self._peers:
             peer = _Peer(
                 self.identity,
                 node,
-                place,
+                address,
                 memory=self._memory,
                 clock=self._clock,
                 lost=self._lost,
@@ -182,26 +188,26 @@ class Peers:
             self._spawn(peer.endpoint.name, lambda: peer.endpoint.keep(peer))
 
     def disconnect(self, node: NodeId) -> str:
-        """Forget a member; the name of the task to stop."""
+        """Remove a member, and return the name of its connection task for the caller to stop."""
         return self._peers.pop(node).endpoint.name if node in self._peers else ""
 
     def greet_again(self, node: NodeId) -> None:
-        """Have a member hear what we remember of it."""
+        """Reconnect to a member, so that the new handshake tells it which state it has lost."""
         if node in self._peers:
-            self._peers[node].endpoint.drop("it has forgotten what it promised")
+            self._peers[node].endpoint.drop("the member has lost its state")
 
     def post(self, to: NodeId, group: int, message: bytes) -> bool:
-        """Send with the next `flush`. False where it is dropped."""
+        """Queue a message for the next `flush`. Return False if it is dropped."""
         peer = self._peers.get(to)
         return peer is not None and peer.session.post(group, message)
 
     def tell(self, to: NodeId, condition: Condition) -> None:
-        """Say how we are, with the next `flush`."""
+        """Queue this member's condition report for the next `flush`."""
         if to in self._peers:
             self._peers[to].session.tell(condition)
 
     def flush(self) -> None:
-        """Send what was posted: one frame for each member."""
+        """Send the queued messages, in one frame per member."""
         for peer in self._peers.values():
             if peer.session.is_waiting:
                 peer.session.records = self._memory.records
@@ -210,7 +216,7 @@ class Peers:
     def post_snapshot(
         self, to: NodeId, group: int, *, term: int, data: bytes, ended: Callable[[bool], None]
     ) -> None:
-        """On a connection of its own."""
+        """Send a snapshot on a separate connection, and call `ended` with whether it was accepted."""
         self._launch(f"snapshot for member {to}", self._bring(to, group, term, data, ended))
 
     async def _bring(
@@ -221,26 +227,26 @@ class Peers:
             ended(False)
             return
         hello = _hello(identity, to, group, term, len(data))
-        courier = _Courier(SnapshotSender(self._memory.greet(hello), data, self._clock.monotonic_ns()))
-        place, name = peer.place, name_of(identity.cluster, to)
-        opener = TcpOpener(place.host, place.port, tls=identity.client, server_name=name)
+        connection = _Courier(SnapshotSender(self._memory.greet(hello), data, self._clock.monotonic_ns()))
+        address, name = peer.place, name_of(identity.cluster, to)
+        opener = TcpOpener(address.host, address.port, tls=identity.client, server_name=name)
 
         def new_pump() -> Pump:
-            courier.pump = Pump(
-                courier, clock=self._clock, loop=asyncio.get_running_loop(), traffic=Traffic()
+            connection.pump = Pump(
+                connection, clock=self._clock, loop=asyncio.get_running_loop(), traffic=Traffic()
             )
-            return courier.pump
+            return connection.pump
 
         try:
             pump = await opener.open(new_pump)
             await pump.lost
         except OSError:
-            pass  # the connection for messages tells why
+            pass  # the message connection reports the cause
         finally:
-            ended(courier.is_taken)
+            ended(connection.is_taken)
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the depth of each member's send queue."""
         waiting = (
             WAITING.at(peer.session.waiting_bytes, QUEUE_BYTES_MAX, peer.session.dropped, str(node))
             for node, peer in self._peers.items()
@@ -248,11 +254,11 @@ class Peers:
         return tuple(waiting)
 
     def refusals(self) -> dict[NodeId, str]:
-        """Why members do not listen to us, where they say so."""
+        """Return the rejection reason of each member that rejects this one."""
         return {node: peer.refusal for node, peer in self._peers.items() if peer.refusal}
 
     def connected(self) -> set[NodeId]:
-        """Members that hear us."""
+        """Return the members that have accepted this member's connection."""
         return {node for node, peer in self._peers.items() if peer.session.is_accepted}
 
 

@@ -1,4 +1,4 @@
-"""What a configuration means for the cluster: who may fail, and who may listen."""
+"""The cluster's part of `gateway plan`: how many members may fail, and warnings about the configuration."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from gateway.cluster.config import ClusterSection, survivors
 
 
 def cluster_lines(section: ClusterSection | None) -> list[str]:
-    """For `gateway plan`; nothing where there is no cluster."""
+    """Return the lines for `gateway plan`, or an empty list if there is no cluster."""
     if section is None:
         return []
     count = len(section.members)
@@ -14,15 +14,17 @@ def cluster_lines(section: ClusterSection | None) -> list[str]:
     lines = [f"cluster {section.name}: member {section.member} of {count}, {spare}"]
     if section.cert is None:
         lines.append(
-            "warning: without ca, cert and key_file anybody who reaches its port passes for a member"
+            "warning: without ca, cert and key_file, anyone who can reach the port can act as a member"
         )
     if survivors(section.algorithm, count) == survivors(section.algorithm, count - 1):
-        lines.append(f"warning: {count} members survive no more than {count - 1} do, and write slower")
+        lines.append(
+            f"warning: {count} members tolerate no more failures than {count - 1}, and writes are slower"
+        )
     return lines
 
 
 def spare_words(spare: int) -> str:
-    """How many members may fail at once."""
+    """Describe how many members may fail at once."""
     if not spare:
-        return "none may fail: that takes three"
+        return "none may fail: fault tolerance needs three members"
     return f"{spare} may fail at once"

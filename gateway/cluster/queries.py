@@ -1,4 +1,4 @@
-"""What a client finds in the store, and what he hears of its changes."""
+"""Executes clients' read and watch queries against the store."""
 
 from __future__ import annotations
 
@@ -9,30 +9,30 @@ from gateway.cluster.wire.changes import Change, Follow, Item
 from gateway.cluster.wire.commands import Outcome
 from gateway.cluster.wire.frames import Held, Look
 
-FOUND_MAX: Final = 1000  # keys in one answer …
-FOUND_BYTES_MAX: Final = 4 << 20  # … and about so many bytes: the last one may go above
-_CHANGE_BYTES: Final = 32  # about, beside key and value
+FOUND_MAX: Final = 1000  # keys per response
+FOUND_BYTES_MAX: Final = 4 << 20  # approximate bytes per response; the last entry may exceed it
+_CHANGE_BYTES: Final = 32  # approximate overhead per change, in addition to key and value
 
 
-def look_up(store: Store, look: Look, *, is_brief: bool = False) -> tuple[tuple[Held, ...], bool]:
-    """What is there, and whether that is all that was asked for.
+def look_up(store: Store, query: Look, *, is_brief: bool = False) -> tuple[tuple[Held, ...], bool]:
+    """Return the matching entries, and whether the result is complete.
 
-    `is_brief`: without what older releases do not tell, where all members must say the same.
+    `is_brief` omits the fields that older releases lack, for responses that must be identical on all members.
     """
-    held = _brief if is_brief else _held
-    if not look.end:
-        item = store.get(look.first)
-        return (() if item is None else (held(look.first, item),)), True
-    limit = max(0, min(look.limit, FOUND_MAX))
-    items = store.range(look.first, look.end, limit=limit + 1)
-    found: list[Held] = []
+    make_entry = _brief if is_brief else _held
+    if not query.end:
+        item = store.get(query.first)
+        return (() if item is None else (make_entry(query.first, item),)), True
+    limit = max(0, min(query.limit, FOUND_MAX))
+    items = store.range(query.first, query.end, limit=limit + 1)
+    entries: list[Held] = []
     size = 0
     for key, item in items[:limit]:
         if size > FOUND_BYTES_MAX:
             break
-        found.append(held(key, item))
+        entries.append(make_entry(key, item))
         size += len(key) + len(item.value)
-    return tuple(found), len(found) == len(items)
+    return tuple(entries), len(entries) == len(items)
 
 
 def _held(key: bytes, item: Item) -> Held:
@@ -44,16 +44,20 @@ def _brief(key: bytes, item: Item) -> Held:
 
 
 def look_back(store: Store, follow: Follow) -> tuple[Outcome, tuple[Change, ...]]:
-    """What changed, and up to which revision that is all; with an error, which one is the oldest kept."""
+    """Return the changes that a watch has missed, with an outcome that has the revision up to which they are
+    complete.
+
+    If the requested revision is compacted, the outcome has an error and the oldest available revision.
+    """
     changes = store.changes_after(follow.after)
     if changes is None:
-        error = f"revision {follow.after + 1} is no longer kept: the oldest one that is, is {store.oldest}"
+        error = f"revision {follow.after + 1} is no longer available: the oldest revision is {store.oldest}"
         return Outcome(store.oldest, is_done=False, error=error), ()
     changes = [change for change in changes if follow.concerns(change.key)][max(0, follow.begun) :]
     size = 0
     for count, change in enumerate(changes):
         if size > FOUND_BYTES_MAX:
-            upto = max(follow.after, change.revision - 1)  # of that one, some may be in the answer already
+            upto = max(follow.after, change.revision - 1)  # the response may include part of that revision
             return Outcome(upto, is_done=False, count=count), tuple(changes[:count])
         size += _CHANGE_BYTES + len(change.key) + (0 if change.item is None else len(change.item.value))
     return Outcome(store.revision, count=len(changes)), tuple(changes)

@@ -1,4 +1,4 @@
-"""Lasting refusals of writes by the rules of the sites. Retrying such a write does not help."""
+"""Permanent rejections of writes by the site rules. Retrying such a write does not help."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from typing import Final
 from gateway.cluster.guards import LOCKED
 from gateway.core.errors import GatewayError
 
-KEPT: Final = b"kept until "  # begins the text of the guard that enforces `keep`
-NOT_HERE: Final = " may not be stored at "  # in a refusal, between the key and the site
+KEPT: Final = b"kept until "  # start of the text of the guard that enforces `keep`
+NOT_HERE: Final = " may not be stored at "  # separates the key from the site in an error message
 
 
 class WriteDenied(GatewayError):
@@ -29,7 +29,7 @@ class RefusalKind(enum.IntEnum):
 
 
 def kind_of(error: GatewayError) -> RefusalKind:
-    """Classify an error. Stores and other sites report theirs as text only."""
+    """Classify an error. Stores and other sites report their errors only as text."""
     if isinstance(error, WriteInvalid):
         return RefusalKind.INVALID
     text = str(error)
@@ -38,7 +38,7 @@ def kind_of(error: GatewayError) -> RefusalKind:
 
 
 def error_of(text: str, kind: RefusalKind) -> GatewayError:
-    """Return the exception for a stored or transmitted refusal."""
+    """Return the exception for a stored or transmitted rejection."""
     kind = kind or kind_of(GatewayError(text))
     if kind is RefusalKind.TEMPORARY:
         return GatewayError(text)

@@ -1,6 +1,7 @@
-"""The guards that the rules of a site call for, and which of them its agent has not stored yet.
+"""Computes the guards that a site's rules require, and which of them its agent has not stored yet.
 
-A rule holds by its guard. Until that is in the store, whoever knows the rule holds such writes back.
+A rule is enforced by its guard. Until the guard is in the store, code that knows the rule rejects the
+affected writes.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from gateway.cluster.write_rules import WriteRules
 if TYPE_CHECKING:
     from gateway.cluster.storage.sites.config import SiteRule
 
-LEADS: Final = b"\x00sites/agreement/leads/"  # and what a rule matches: who leads it
+LEADS: Final = b"\x00sites/agreement/leads/"  # followed by a rule's `match`: the site that leads those keys
 COMPARING: Final = f"{AGENT_WRITES}, once this site has compared itself with the others".encode()
 _IDENTITY: Final = b"\x00sites/identity"  # stored by the first agent of a site
 
@@ -28,14 +29,17 @@ ReadKey: TypeAlias = Callable[[bytes], Item | None]
 
 
 class Lead(msgspec.Struct, frozen=True, array_like=True):
-    """`after`: the revision of the site that led before, up to which this one had everything."""
+    """The site that leads a rule's keys.
+
+    `after` is the previous leading site's revision up to which this one had all changes.
+    """
 
     epoch: int
     site: str
     after: int = 0
 
     def is_newer(self, other: Lead) -> bool:
-        """Whether it counts, and the other one no longer does."""
+        """Return whether this leadership supersedes `other`."""
         return (self.epoch, self.site) > (other.epoch, other.site)
 
 
@@ -43,63 +47,66 @@ decode_lead: Final = msgspec.msgpack.Decoder(Lead).decode
 
 
 def lead_of(rule: SiteRule, read: ReadKey) -> Lead:
-    """Who leads its keys, as a store says."""
+    """Return the leadership of a rule's keys, as recorded in the store."""
     item = read(LEADS + rule.match.encode())
     return Lead(1, rule.lead) if item is None else decode_lead(item.value)
 
 
 def prefix_of(rule: SiteRule) -> bytes:
-    """With which all its keys begin."""
+    """Return the common prefix of a rule's keys."""
     return rule.match.removesuffix("*").encode()
 
 
-def guard_text(rule: SiteRule, own: str, leader: str) -> bytes:
-    """What the guard of its keys says at a site; empty where anybody may write them."""
-    if own not in rule.at:
+def guard_text(rule: SiteRule, local_site: str, leader: str) -> bytes:
+    """Return the guard text for a rule's keys at a site, or empty bytes if any client may write them."""
+    if local_site not in rule.at:
         return b""
     if rule.all_or_none:
         return f"{AGENT_WRITES}, at {' and '.join(sorted(rule.at))} or at none".encode()
-    if rule.lead and leader != own:
+    if rule.lead and leader != local_site:
         return f"{AGENT_WRITES}, by way of {leader}, which leads these keys".encode()
     if rule.lead and rule.take_over == "automatic":
         return f"{AGENT_WRITES}, while {rule.witness} confirms that it leads".encode()
-    may_wait = {*rule.at} != {own} and WAIT in {rule.send, *rule.send_by_analyst}
+    may_wait = {*rule.at} != {local_site} and WAIT in {rule.send, *rule.send_by_analyst}
     return f"{AGENT_WRITES}, and waits until another site has it".encode() if may_wait else b""
 
 
 class RuleGuards:
-    """Those of one site."""
+    """The guards that the rules of one site require."""
 
-    def __init__(self, rules: Sequence[SiteRule], own: str) -> None:
-        self._own: Final = own
-        self._rules: Final[dict[bytes, list[SiteRule]]] = {}  # by guard: `a` and `a*` have the same one
+    def __init__(self, rules: Sequence[SiteRule], local_site: str) -> None:
+        self._own: Final = local_site
+        self._rules: Final[dict[bytes, list[SiteRule]]] = {}  # rules by guard; `a` and `a*` share one
         for rule in rules:
-            if guard_text(rule, own, leader=""):
+            if guard_text(rule, local_site, leader=""):
                 self._rules.setdefault(guard_of_prefix(prefix_of(rule)), []).append(rule)
         self._guards: Final = Guards(self._rules)
-        self.writes: Final = WriteRules(rules, own)
-        self.has_commands: Final = any(rule.commands and own in rule.at for rule in rules)
+        self.writes: Final = WriteRules(rules, local_site)
+        self.has_commands: Final = any(rule.commands and local_site in rule.at for rule in rules)
 
     def wanted(self, read: ReadKey) -> dict[bytes, bytes]:
-        """The guards that a store must have, and what they say."""
-        return {guard: found[1] for guard in self._rules if (found := self._first(guard, read))}
+        """Return the guards that the store must have, with their texts."""
+        return {guard: required[1] for guard in self._rules if (required := self._first(guard, read))}
 
     def why_not_yet(self, changes: Iterable[Put | Delete], read: ReadKey) -> str:
-        """Empty unless a guard of these keys is missing."""
+        """Return an error message if a guard for the changed keys is not stored yet, otherwise an empty
+        string.
+        """
         for change in changes if self._guards else ():
             for guard in self._guards.of(change):
-                if read(guard) is None and (found := self._first(guard, read)):
+                if read(guard) is None and (required := self._first(guard, read)):
                     return (
-                        f"nothing was written: the rule for {found[0].match} is new, and the gateway that "
-                        "speaks for this site has not started with it yet"
+                        f"nothing was written: the rule for {required[0].match} is new, and the gateway that "
+                        "represents this site has not started with it yet"
                     )
         return ""
 
     def _first(self, guard: bytes, read: ReadKey) -> tuple[SiteRule, bytes] | None:
-        """The rule that calls for a guard now, and its text."""
+        """Return the first rule that currently requires a guard, and the guard's text, or None."""
         for rule in self._rules[guard]:
             if text := guard_text(rule, self._own, lead_of(rule, read).site):
                 return rule, text
-            if rule.lead and read(_IDENTITY) is None:  # it may be the empty replacement of a leader
+            # this site may be the empty replacement of a leading site
+            if rule.lead and read(_IDENTITY) is None:
                 return rule, COMPARING
         return None

@@ -1,6 +1,6 @@
-"""A member of a cluster as it runs: threads for its disk, the network, and the loop's timers.
+"""Runs a cluster member with real I/O: disk threads, network connections and event loop timers.
 
-Whatever goes wrong in here ends this member's part in the cluster, and nothing else of the gateway.
+Any error here stops only this member; the rest of the gateway keeps running.
 """
 
 from __future__ import annotations
@@ -48,11 +48,11 @@ from gateway.disk.filesystem import NO_ROOM, FileSystem
 
 _log = logging.getLogger("gateway.cluster")
 
-CLIENTS_GROUP: Final = 1  # whose store they use
-LOOK_NS: Final = 100_000_000  # how exactly requests run out
-HAND_OVER_S: Final = 0.5  # at a stop: for another member to take over
-ROOM_S: Final = 1.0  # until a full disk is tried again
-_OURS: Final = b"\x01"  # in front of what members say to each other beside the algorithm
+CLIENTS_GROUP: Final = 1  # the group whose store clients use
+LOOK_NS: Final = 100_000_000  # interval of the periodic checks, and so the precision of request timeouts
+HAND_OVER_S: Final = 0.5  # time to wait at shutdown for another member to take over leadership
+ROOM_S: Final = 1.0  # retry delay when the disk is full
+_OURS: Final = b"\x01"  # prefix of the messages that are not part of the consensus algorithm
 _ALGORITHM: Final = b"\x00"
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final = msgspec.msgpack.Decoder(OurMessage)
@@ -62,7 +62,7 @@ _NO_ADVICE: Final = Advice()
 
 
 class ClusterMember:
-    """`run` it, once. Implements `Hands` and `Household`."""
+    """A running cluster member. Call `run` once. Implements `MemberIO` and `MessageReceiver`."""
 
     def __init__(
         self,
@@ -77,15 +77,15 @@ class ClusterMember:
         is_joining: bool = False,
         advice: Advice = _NO_ADVICE,
     ) -> None:
-        """`places`: where the others are reached."""
+        """`places` has the addresses of the members."""
         self._groups: Final = groups
         self._places: dict[NodeId, MemberAddress] = dict(places)
         self._clock: Final = clock
         self._disk: Final = Worker("cluster-disk")
         self._loop = asyncio.get_running_loop()
         self._supervisor: Final = Supervisor()
-        self.failure = ""  # why it does not take part any more
-        self._trouble = ""  # why it does not take part yet
+        self.failure = ""  # why this member stopped participating
+        self._trouble = ""  # why this member is not participating yet
         self._advice: Final = advice
         self._is_joining: Final = is_joining
         self.memory: Final = MemoryCheck(filesystem, directory)
@@ -95,7 +95,8 @@ class ClusterMember:
         self._save_ns = 0
         self.channels: Final = Channels(identity.node)
         self.watchers: Final = Watchers()
-        self.write_rules: Callable[[], WriteRules | None] = lambda: None  # of a site with others
+        # returns the write rules if this site has peer sites
+        self.write_rules: Callable[[], WriteRules | None] = lambda: None
         self.peers: Final = Peers(
             identity,
             memory=self.memory,
@@ -132,7 +133,7 @@ class ClusterMember:
         self.standing: Final = Standing(
             self.node, CLIENTS_GROUP, self.peers, self.memory, is_doubting=is_doubting
         )
-        self._heirs = 0  # asked to take over so far
+        self._heirs = 0  # number of leadership transfers attempted so far
         self._alarm: Final = DeadlineTimer(loop=self._loop, clock=clock, fire=self._on_alarm)
         self._is_awake = False
         self._is_pumping = False
@@ -144,33 +145,36 @@ class ClusterMember:
         self._ended: Final = asyncio.Event()
 
     def member(self, group: GroupId) -> Member:
-        """To ask things of. Raises `GatewayError` while there is none."""
+        """Return a group's `Member` for submitting requests.
+
+        Raises `GatewayError` if this gateway is not participating.
+        """
         if not self._is_open or self.failure or self._exclusion.reason:
-            raise GatewayError(f"this gateway takes no part in the cluster now: {self.absence}")
+            raise GatewayError(f"this gateway is not participating in the cluster: {self.absence}")
         return self.node.members[group]
 
     @property
     def absence(self) -> str:
-        """Why this member takes no part."""
+        """The reason why this member is not participating."""
         if reason := self.failure or self._trouble or self._exclusion.reason:
             return reason
         if not self.admission.awaited:
-            return "it starts"
+            return "starting"
         names = ", ".join(map(str, self.admission.awaited))
         if self.memory.is_copy:
             return (
-                f"{self.node.directory} was copied or put back: whether that is the newest state only all"
-                f" other members know, and member {names} is not reached: start it"
+                f"{self.node.directory} was copied or restored: all other members must confirm that it is "
+                f"current, but member {names} is unreachable: start it"
             )
-        return f"it starts, and asks member {names} what it promised before"
+        return f"starting: waiting for member {names} to confirm this member's state"
 
     def _voters(self) -> frozenset[NodeId]:
-        """Of all groups."""
+        """Return the voters of all groups."""
         members = (member.strategy.audit().members for member in self.node.members.values())
         return frozenset[NodeId]().union(*map(quorum.all_voters, members))
 
     async def run(self) -> None:
-        """Take part until cancelled, or until something is wrong."""
+        """Participate in the cluster until cancelled or until an error occurs."""
         try:
             await self._disk.run(lambda: self.node.open(self._clock.monotonic_ns()))
             await self._begin_run()
@@ -179,8 +183,8 @@ class ClusterMember:
                 self.channels.listen(group, member)
             async with self._supervisor:
                 self._is_connected = True
-                for node, place in self._places.items():
-                    self._connect(node, place)
+                for node, address in self._places.items():
+                    self._connect(node, address)
                 self._supervisor.spawn("cluster listener", self.incoming.listener.serve)
                 await self._await_others()
                 self._is_open = True
@@ -189,13 +193,16 @@ class ClusterMember:
                     self._supervisor.spawn("cluster files", self.files.run)
                 self.wake()
                 await self._ended.wait()
-        except Exception as error:  # noqa: BLE001 - the data path goes on without the cluster
+        except Exception as error:  # noqa: BLE001 - the data path continues without the cluster
             self._fail(error)
         finally:
             await self._close()
 
     async def _begin_run(self) -> None:
-        """Make durable that we start, once there is room: the others will ask for it."""
+        """Record the new run durably, retrying while the disk is full.
+
+        The other members check this record.
+        """
         records, run = self.node.log.writer.committed[1], int.from_bytes(os.urandom(6))
         while True:
             try:
@@ -203,7 +210,7 @@ class ClusterMember:
             except StorageError as error:
                 if getattr(error.__cause__, "errno", None) not in NO_ROOM:
                     raise
-                self._trouble = f"{error}: it takes part once there is room"
+                self._trouble = f"{error}: this member participates once there is free space"
                 await asyncio.sleep(ROOM_S)
             else:
                 self._trouble = ""
@@ -214,22 +221,22 @@ class ClusterMember:
                 member.stop_joining()
 
     async def _await_others(self) -> None:
-        """Hear what they remember of us."""
+        """Wait for the other members to check this member's state against their records."""
         memory = self.memory
-        patience_s = NEW_S if memory.is_new else BACK_S
-        await self.admission.wait(self.peers.connected, patience_s=patience_s, needs_all=memory.is_copy)
+        timeout_s = NEW_S if memory.is_new else BACK_S
+        await self.admission.wait(self.peers.connected, patience_s=timeout_s, needs_all=memory.is_copy)
         if memory.is_copy and not self.failure:
             await self._disk.run(memory.settle)
             await self._disk.run(partial(memory.save, memory.to_save()))
 
     def _save_memory(self, now_ns: int) -> None:
-        """What we saw of the others."""
+        """Save the record of the other members' runs in the background, if that is due."""
         if self._is_saving or not (
             self.memory.is_save_due() or (now_ns >= self._save_ns and self.memory.is_changed())
         ):
             return
 
-        def ended(_: object) -> None:  # one that failed is tried again; the log says what is wrong
+        def ended(_: object) -> None:  # a failed save is retried; the log reports the disk error
             self._is_saving = False
 
         self._is_saving, self._save_ns = True, now_ns + SAVE_NS
@@ -238,7 +245,7 @@ class ClusterMember:
     async def _close(self) -> None:
         self._is_open = self._is_connected = False
         self._alarm.cancel()
-        self.watchers.give_up("this gateway takes no part in the cluster any more")
+        self.watchers.give_up("this gateway is no longer participating in the cluster")
         try:
             await self._disk.run(self.node.close)
             if self.memory.is_changed():
@@ -248,14 +255,14 @@ class ClusterMember:
         self._disk.close()
 
     def _fail(self, error: BaseException) -> None:
-        """The member stops; the gateway goes on."""
+        """Stop the member after an error. The gateway keeps running."""
         if not self.failure:
-            self.failure = str(error) if isinstance(error, GatewayError) else f"a fault of ours: {error!r}"
+            self.failure = str(error) if isinstance(error, GatewayError) else f"internal error: {error!r}"
             if isinstance(error, MemoryLost | Removed):
-                told = self._advice.removed if isinstance(error, Removed) else self._advice.forgotten
-                self.failure += f". {told}"
+                advice = self._advice.removed if isinstance(error, Removed) else self._advice.forgotten
+                self.failure += f". {advice}"
             _log.error(
-                "this gateway takes no part in the cluster any more",
+                "this gateway is no longer participating in the cluster",
                 extra={"reason": self.failure},
                 exc_info=None if isinstance(error, StorageError | Removed) else error,
             )
@@ -263,89 +270,97 @@ class ClusterMember:
         self._ended.set()
 
     async def hand_over(self) -> None:
-        """Before a stop: where this member leads, let another one do so: nobody waits for an election."""
+        """Transfer leadership before stopping, so that the cluster does not have to wait for an election."""
         if not self._is_open or self.failure:
             return
         for group, member in self.node.members.items():
             if self._give_away(member):
                 await self.channels.elect.until(
-                    lambda led, group=group: led.group == group and led.leader != self.node.node,  # type: ignore[misc]  # mypy does not infer it
+                    # mypy does not infer it
+                    lambda led, group=group: led.group == group and led.leader != self.node.node,  # type: ignore[misc]
                     timeout_s=HAND_OVER_S,
                 )
 
     def _give_away(self, member: Member) -> bool:
-        """Ask another member to take over, where this one leads and there is one."""
+        """Start a leadership transfer if this member leads and a healthy voter exists.
+
+        Return whether it was started.
+        """
         now_ns = self._clock.monotonic_ns()
         members = member.strategy.audit().members
-        able = sorted(
+        candidates = sorted(
             self.standing.able(now_ns) & set(members.voters) - set(members.witnesses) - {self.node.node}
         )
-        if member.leader != self.node.node or not able or members.outgoing:
+        if member.leader != self.node.node or not candidates or members.outgoing:
             return False
         self._heirs += 1
-        heir = able[self._heirs % len(able)]  # another one each time: this one may not manage it
-        member.change(Transfer(heir), _ignore, now_ns, until_ns=now_ns + int(HAND_OVER_S * 1e9))
+        # rotate the candidates, because a transfer to one may fail
+        successor = candidates[self._heirs % len(candidates)]
+        member.change(Transfer(successor), _ignore, now_ns, until_ns=now_ns + int(HAND_OVER_S * 1e9))
         return True
 
     def _look(self, now_ns: int) -> None:
-        """Now and then: a follower that hears its leader has no deadline of its own."""
+        """Run the periodic checks.
+
+        They are needed because a follower that receives heartbeats has no deadline of its own.
+        """
         self._look_ns = now_ns + LOOK_NS
         self.node.tick(now_ns)
         self._save_memory(now_ns)
         self.standing.look(now_ns)
-        # What others decide would be applied, and answered, only once our disk writes again.
+        # A leader could apply commits and respond only once its disk works again, so transfer leadership.
         if self.node.log.is_full or self.standing.disk.silent_ns(now_ns):
             for member in self.node.members.values():
                 self._give_away(member)
 
     def hear(self, sender: NodeId, condition: Condition) -> None:
-        """As `Household.hear`."""
+        """Handle a member's condition report, and stop if it confirms that this member was removed."""
         if self._is_open and self.standing.hear(sender, condition, self._clock.monotonic_ns()):
-            self._fail(Removed(f"member {self.node.node} was taken out of the cluster"))
+            self._fail(Removed(f"member {self.node.node} was removed from the cluster"))
 
     # Other members
 
-    def _connect(self, node: NodeId, place: MemberAddress) -> None:
+    def _connect(self, node: NodeId, address: MemberAddress) -> None:
         self.incoming.known.add(node)
-        self.peers.connect(node, place)
+        self.peers.connect(node, address)
 
     def _lost(self, node: NodeId) -> None:
-        """A connection broke."""
+        """Notify the strategies that the connection to a member was lost."""
         for member in self.node.members.values():
             member.strategy.unreachable(node)
         self.wake()
 
     def _answered(self) -> None:
-        """Reconsider whether this member takes part, after another one has accepted or refused it."""
-        refusals = self.peers.refusals()
-        self.admission.notice(refusals)
-        self._exclusion.update(refusals, self._voters())
+        """Re-evaluate whether this member participates, after another one has accepted or rejected it."""
+        rejections = self.peers.refusals()
+        self.admission.notice(rejections)
+        self._exclusion.update(rejections, self._voters())
         self.memory.is_provisional = not self._is_open or bool(self.failure or self._exclusion.reason)
         self.standing.announce()
         self._look_ns = 0
         self.wake()
 
-    async def set_places(self, places: Mapping[NodeId, MemberAddress]) -> None:
-        """The configuration says anew who may take part, and where."""
-        for node in [node for node, place in self._places.items() if places.get(node) != place]:
+    async def set_places(self, addresses: Mapping[NodeId, MemberAddress]) -> None:
+        """Apply the member addresses of a new configuration."""
+        for node in [node for node, address in self._places.items() if addresses.get(node) != address]:
             self.incoming.known.discard(node)
             if self._is_connected:
                 await self._supervisor.stop(self.peers.disconnect(node))
-        self._places = dict(places)
+        self._places = dict(addresses)
         if self._is_connected:
-            for node, place in places.items():
-                self._connect(node, place)
+            for node, address in addresses.items():
+                self._connect(node, address)
 
-    # Turns of the loop
+    # Event loop iterations
 
     def wake(self) -> None:
-        """As `Hands.wake`: once for all callers of this turn."""
+        """Schedule a pump. All calls in one event loop iteration share it."""
         if not self._is_awake:
             self._is_awake = True
             self._loop.call_soon(self._pump)
 
     def _pump(self) -> None:
-        """What came up, in the order of who waits for it: other members, our disk, clients."""
+        """Process pending work in order of urgency: other members, then the disk, then clients."""
         self._is_awake = False
         if self._is_open and not self.failure:
             self._is_pumping = True
@@ -359,7 +374,7 @@ class ClusterMember:
                 self._tell_watchers(now_ns)
                 dues = [self.node.deadline_ns(), self.watchers.deadline_ns()]
                 self._alarm.set(min((due for due in dues if due is not None), default=None))
-                self.node.log.flush()  # last: its thread wants the interpreter at once
+                self.node.log.flush()  # last, because the writer thread immediately competes for the GIL
             except Exception as error:  # noqa: BLE001 - as in `run`
                 self._fail(error)
             finally:
@@ -369,15 +384,15 @@ class ClusterMember:
     def _tell_watchers(self, now_ns: int) -> None:
         member = self.node.members.get(CLIENTS_GROUP)
         if member is not None:
-            trouble = partial(deafness, member, is_full=self.node.log.is_full)
-            self.watchers.tell(member.store, now_ns, trouble)
+            get_error = partial(deafness, member, is_full=self.node.log.is_full)
+            self.watchers.tell(member.store, now_ns, get_error)
 
     def _on_alarm(self, now_ns: int) -> None:
         self._guard(partial(self.node.tick, now_ns))
         self._pump()
 
     def _notify(self, work: Callable[[], None]) -> None:
-        """From other threads."""
+        """Run a callback on the event loop. Any thread may call this."""
         self._loop.call_soon_threadsafe(self._now, work)
 
     def _guard(self, work: Callable[[], None]) -> None:
@@ -387,86 +402,93 @@ class ClusterMember:
             self._fail(error)
 
     def _now(self, work: Callable[[], None]) -> None:
-        """Do it and what follows from it, without another turn of the loop: other machines wait for that."""
-        is_awake, self._is_awake = self._is_awake, True  # `wake` needs no turn of its own
+        """Run `work` and pump immediately instead of in the next iteration, because other members are
+        waiting.
+        """
+        is_awake, self._is_awake = self._is_awake, True  # keep `wake` from scheduling another pump
         self._guard(work)
         self._pump()
-        self._is_awake |= is_awake  # then that one is still to come
+        self._is_awake |= is_awake  # a pump that was already scheduled is still pending
 
-    # Household
+    # MessageReceiver
 
     def receive(self, sender: NodeId, messages: tuple[tuple[int, bytes], ...]) -> None:
-        """Messages of a member. Raises `RemoteProtocolError`, which ends its connection."""
+        """Decode and handle a member's messages.
+
+        Raises `RemoteProtocolError`, which closes its connection.
+        """
         if not self._is_open:
             return
-        found: list[tuple[Member, Any]] = []
+        decoded: list[tuple[Member, Any]] = []
         for group, data in messages:
             member = self.node.members.get(group)
             if member is None:
-                continue  # a group that began without us
+                continue  # this member is not in that group
             try:
                 if data[:1] == _OURS:
                     message = _DECODER.decode(data[1:])
                 else:
                     message = self._groups[group].algorithm.decode(data[1:])
             except DECODE_ERRORS as error:
-                raise RemoteProtocolError(f"message of member {sender} for group {group}: {error}") from error
-            found.append((member, message))
+                raise RemoteProtocolError(
+                    f"invalid message from member {sender} for group {group}: {error}"
+                ) from error
+            decoded.append((member, message))
 
-        def take() -> None:
+        def deliver() -> None:
             now_ns = self._clock.monotonic_ns()
-            for member, message in found:
+            for member, message in decoded:
                 member.receive(sender, message, now_ns)
 
-        self._now(take)
+        self._now(deliver)
 
-    def receive_snapshot(self, received: SnapshotReceived, taken: Callable[[], None]) -> None:
-        """As `Household.receive_snapshot`."""
+    def receive_snapshot(self, received: SnapshotReceived, on_stored: Callable[[], None]) -> None:
+        """Pass a received snapshot to its group's member, which calls `on_stored` once it is durable."""
         member = self.node.members.get(received.group)
         if member is not None and self._is_open:
             now_ns = self._clock.monotonic_ns()
-            member.receive_snapshot(received.sender, received.term, received.data, now_ns, taken)
+            member.receive_snapshot(received.sender, received.term, received.data, now_ns, on_stored)
 
-    def receive_asks(self, asks: tuple[Ask, ...], reply: Callable[[Reply], None]) -> None:
-        """As `Household.receive_asks`."""
+    def receive_asks(self, requests: tuple[Ask, ...], reply: Callable[[Reply], None]) -> None:
+        """Execute client requests, and call `reply` once for each."""
         try:
             member = self.member(CLIENTS_GROUP)
         except GatewayError as error:
-            for ask in asks:
-                reply(Reply(ask.id, None, str(error)))
+            for request in requests:
+                reply(Reply(request.id, None, str(error)))
             self.wake()
             return
         now_ns = self._clock.monotonic_ns()
         keys = self._groups[CLIENTS_GROUP].algorithm.keys
         rules = self.write_rules()
         wall_ms = 0 if rules is None else self._clock.wall_ns() // 1_000_000
-        for ask in asks:
-            if isinstance(ask.what, FileAsk):
+        for request in requests:
+            if isinstance(request.what, FileAsk):
                 if self._is_doubting:
-                    reply(Reply(ask.id, None, "members that do not trust each other keep no files"))
+                    reply(Reply(request.id, None, "files are not supported with pbft"))
                 else:
-                    self.files.answer(ask.id, ask.what, reply)
+                    self.files.answer(request.id, request.what, reply)
                 continue
-            execute(member, self.watchers, ask, reply, now_ns, keys=keys, rules=rules, wall_ms=wall_ms)
+            execute(member, self.watchers, request, reply, now_ns, keys=keys, rules=rules, wall_ms=wall_ms)
         self.wake()
 
     def reminded(self, by: NodeId, reason: str) -> None:
-        """As `Household.reminded`."""
+        """Pass another member's report of lost state to the admission check."""
         self._guard(partial(self.admission.reminded, by, reason))
 
     def forgot(self, sender: NodeId) -> None:
-        """As `Household.forgot`."""
+        """Reconnect to a member that has lost its state, so that the handshake notifies it."""
         self.peers.greet_again(sender)
 
     def leader(self) -> NodeId:
-        """As `Household.leader`."""
+        """Return the current leader, or `NOBODY`."""
         members = self.node.members
         return members[CLIENTS_GROUP].leader if self._is_open and CLIENTS_GROUP in members else NOBODY
 
-    # Hands
+    # MemberIO
 
     def post(self, to: NodeId, group: GroupId, message: Any) -> None:
-        """As `Hands.post`."""
+        """Encode a message and queue it for another member."""
         if isinstance(message, OurMessage):
             data = _OURS + _ENCODER.encode(message)
         else:
@@ -476,7 +498,7 @@ class ClusterMember:
             self.wake()
 
     def post_snapshot(self, to: NodeId, group: GroupId, *, term: int, ended: Callable[[bool], None]) -> None:
-        """As `Hands.post_snapshot`."""
+        """Read the newest snapshot and send it to another member."""
 
         def read(data: bytes | None) -> None:
             if data is None:
@@ -487,33 +509,39 @@ class ClusterMember:
         self.read_snapshot(group, read)
 
     def read_snapshot(self, group: GroupId, done: Callable[[bytes | None], None]) -> None:
-        """As `Hands.read_snapshot`."""
+        """Read the newest snapshot on the disk thread."""
         self._aside(partial(self.node.snapshots.newest, group), done)
 
     def save_snapshot(
         self, group: GroupId, make: Callable[[], bytes | NewSnapshot], saved: Callable[[], None]
     ) -> None:
-        """As `Hands.save_snapshot`."""
+        """Build and save a snapshot on the disk thread."""
         self._aside(lambda: self.node.snapshots.save(group, make()), lambda _: saved())
 
     def read_log(
         self, group: GroupId, first: int, upto: int, bytes_max: int, done: Callable[[list[Record]], None]
     ) -> None:
-        """As `Hands.read_log`."""
+        """Read log entries on the disk thread."""
         self._aside(partial(self.node.log.read, group, first, upto, bytes_max), done)
 
     def _aside(self, work: Callable[[], Any], done: Callable[[Any], None]) -> None:
-        def take(result: Any) -> None:
+        def on_done(result: Any) -> None:
             self._guard(partial(done, result))
 
-        self._disk.submit(work, done=take, failed=self._fail)
+        self._disk.submit(work, done=on_done, failed=self._fail)
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
-        own = [level for member in self.node.members.values() for level in member.levels()]
+        """Return the depths of all of this member's queues."""
+        member_levels = [level for member in self.node.members.values() for level in member.levels()]
         listening = [level.of("cluster") for level in self.incoming.listener.levels()]
-        return (*own, self.watchers.level(), *self.channels.levels(), *self.peers.levels(), *listening)
+        return (
+            *member_levels,
+            self.watchers.level(),
+            *self.channels.levels(),
+            *self.peers.levels(),
+            *listening,
+        )
 
 
 def _ignore(_: Answer) -> None:
-    """Whether it worked shows in who leads."""
+    """Ignore the result of a transfer, because the next leader event shows it."""

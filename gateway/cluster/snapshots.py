@@ -1,6 +1,6 @@
-"""Snapshot files: whole or not there. The two newest of each group are kept.
+"""Snapshot files, which are written atomically. The two newest of each group are kept.
 
-`header length u32 | header (MessagePack of `Snapshot`) | state | SHA-256 of everything before`.
+Format: `header length u32 | header (MessagePack of `Snapshot`) | state | SHA-256 of everything before`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _HEADER: Final = msgspec.msgpack.Decoder(Snapshot)
 
 
 class NewSnapshot(msgspec.Struct, frozen=True):
-    """A snapshot that is written piece by piece, so that a large state is never in memory twice."""
+    """A snapshot that is written in chunks, so that a large state is never in memory twice."""
 
     header: Snapshot
     state: Iterable[bytes]
@@ -39,25 +39,25 @@ class NewSnapshot(msgspec.Struct, frozen=True):
         """Yield the content of the file. This consumes `state`."""
         header = msgspec.msgpack.encode(self.header)
         digest = hashlib.sha256()
-        for piece in chain((_LENGTH.pack(len(header)) + header,), self.state):
-            digest.update(piece)
-            yield piece
+        for chunk in chain((_LENGTH.pack(len(header)) + header,), self.state):
+            digest.update(chunk)
+            yield chunk
         yield digest.digest()
 
 
 def encode_snapshot(snapshot: Snapshot, state: bytes) -> bytes:
-    """The bytes of a file, which also travel as they are."""
+    """Encode a snapshot. Files and transfers use the same format."""
     return b"".join(NewSnapshot(snapshot, (state,)).pieces())
 
 
 def decode_snapshot(data: bytes) -> tuple[Snapshot, bytes]:
-    """The other way. Raises `RemoteProtocolError` for what is not whole."""
+    """Return a snapshot's header and state. Raises `RemoteProtocolError` if it is corrupted."""
     header, start = check_snapshot(data)
     return header, data[start:-_HASH_BYTES]
 
 
 def state_of(data: bytes) -> memoryview:
-    """The state in a snapshot that is known to be whole: to find that out again takes its time."""
+    """Return the state of an already verified snapshot, skipping the slow checksum."""
     return memoryview(data)[read_header(data)[1] : -_HASH_BYTES]
 
 
@@ -65,47 +65,50 @@ def check_snapshot(data: bytes) -> tuple[Snapshot, int]:
     """Verify the checksum; return the header and the offset of the state. Raises `RemoteProtocolError`."""
     body = memoryview(data)[:-_HASH_BYTES]
     if len(data) < _HASH_BYTES + _LENGTH.size or hashlib.sha256(body).digest() != data[-_HASH_BYTES:]:
-        raise RemoteProtocolError(f"snapshot of {len(data)} bytes: its checksum does not match")
+        raise RemoteProtocolError(f"snapshot of {len(data)} bytes: checksum mismatch")
     return read_header(data)
 
 
 def read_header(data: bytes) -> tuple[Snapshot, int]:
-    """Of a whole snapshot, and where the state begins. Raises `RemoteProtocolError`."""
+    """Return a verified snapshot's header and the offset of its state. Raises `RemoteProtocolError`."""
     (length,) = _LENGTH.unpack_from(data)
     start = _LENGTH.size + length
     try:
         header = _HEADER.decode(memoryview(data)[_LENGTH.size : start])
     except DECODE_ERRORS as error:
         raise RemoteProtocolError(
-            f"snapshot of {len(data)} bytes: its header cannot be read: {error}"
+            f"snapshot of {len(data)} bytes: cannot decode the header: {error}"
         ) from error
     return header, start
 
 
 class Snapshots:
-    """One directory. Every method blocks and raises `StorageError`."""
+    """A directory of snapshot files. Every method blocks and raises `StorageError`."""
 
     def __init__(self, directory: Path, filesystem: FileSystem) -> None:
         self._directory: Final = directory
         self._filesystem: Final = filesystem
 
     def open(self) -> None:
-        """Before the first `newest`: what a killed program left may have a name that is not durable."""
+        """Create and sync the directory.
+
+        Call this before `newest`, because a killed process may have left an unsynced file name.
+        """
         try:
             self._filesystem.make_directory(self._directory)
             self._filesystem.sync_directory(self._directory)
         except OSError as error:
-            raise StorageError(f"{self._directory}: cannot be synced: {error}: check the disk") from error
+            raise StorageError(f"cannot sync {self._directory}: {error}: check the disk") from error
 
     def save(self, group: GroupId, data: bytes | NewSnapshot) -> Snapshot:
-        """Make a snapshot durable, then forget old ones.
+        """Write a snapshot durably, then delete old ones.
 
-        Raises `RemoteProtocolError` for what is not whole.
+        Raises `RemoteProtocolError` if the data is corrupted.
         """
         if isinstance(data, NewSnapshot):
-            snapshot, pieces = data.header, data.pieces()
+            snapshot, chunks = data.header, data.pieces()
         else:
-            snapshot, pieces = check_snapshot(data)[0], iter((data,))
+            snapshot, chunks = check_snapshot(data)[0], iter((data,))
         path = self._directory / f"{group}-{snapshot.index:020d}-{snapshot.term}.snapshot"
         unfinished = path.with_suffix(".tmp")
         filesystem = self._filesystem
@@ -113,15 +116,16 @@ class Snapshots:
             filesystem.make_directory(self._directory)
             names = filesystem.listdir(self._directory)
             if path.name in names:
-                filesystem.sync_directory(self._directory)  # whoever wrote it may have been killed before
+                # the process that wrote it may have been killed before syncing
+                filesystem.sync_directory(self._directory)
                 return snapshot
             if unfinished.name in names:
                 filesystem.unlink(unfinished)
             file = filesystem.create(unfinished)
             try:
-                for piece in pieces:
-                    for start in range(0, len(piece), _CHUNK_BYTES):
-                        file.append(piece[start : start + _CHUNK_BYTES])
+                for chunk in chunks:
+                    for start in range(0, len(chunk), _CHUNK_BYTES):
+                        file.append(chunk[start : start + _CHUNK_BYTES])
                 file.fdatasync()
             finally:
                 file.close()
@@ -130,11 +134,11 @@ class Snapshots:
             for name in self._names(group)[KEPT:]:
                 filesystem.unlink(self._directory / name)
         except OSError as error:
-            raise StorageError(f"{path}: cannot be written: {error}") from error
+            raise StorageError(f"cannot write {path}: {error}") from error
         return snapshot
 
     def newest(self, group: GroupId) -> bytes | None:
-        """The newest one that is whole."""
+        """Return a group's newest intact snapshot, or None."""
         for name in self._names(group):
             path = self._directory / name
             try:
@@ -145,23 +149,23 @@ class Snapshots:
                     file.close()
                 check_snapshot(data)
             except RemoteProtocolError:
-                continue  # the one before is still there
+                continue  # corrupted: fall back to the previous one
             except OSError as error:
-                raise StorageError(f"{path}: cannot be read: {error}") from error
+                raise StorageError(f"cannot read {path}: {error}") from error
             return data
         return None
 
     def _names(self, group: GroupId) -> list[str]:
-        """Newest first."""
+        """Return the names of a group's snapshot files, newest first."""
         try:
             names = self._filesystem.listdir(self._directory)
         except FileNotFoundError:
             return []
         except OSError as error:
-            raise StorageError(f"{self._directory}: cannot be read: {error}") from error
-        found = [
+            raise StorageError(f"cannot read {self._directory}: {error}") from error
+        indexed_names = [
             (int(match[2]), name)
             for name in names
             if (match := _NAME.fullmatch(name)) and int(match[1]) == group
         ]
-        return [name for _, name in sorted(found, reverse=True)]
+        return [name for _, name in sorted(indexed_names, reverse=True)]

@@ -1,8 +1,10 @@
-"""The replicated key-value store: the same entries give the same state on every member. No I/O, no clock.
+"""The replicated key-value store: the same entries give the same state on every member.
 
-Keys have an order, and a revision each: the store's, which every change raises by one. Leases end by an
-entry of the log, never by a clock; sessions remember their answers, so that what is asked again is not done
-again.
+It has no I/O and no clock.
+
+Keys are ordered, and each records the store's revision, which every change increases by one. Leases end
+through a log entry, never by a clock. Sessions cache their results, so that a retried request is not executed
+twice.
 """
 
 from __future__ import annotations
@@ -36,38 +38,39 @@ from gateway.cluster.wire.files import FileReference
 from gateway.cluster.wire.item_maps import read_items
 
 # Limit (Cluster): Client sessions.
-# Beyond: The longest idle one ends, and its retries are refused.
-SESSIONS_MAX: Final = 10_000  # the one silent longest is forgotten; what it repeats then is refused
-ANSWERS_MAX: Final = 1024  # of one session that the client has not settled
+# Beyond: The session that has been idle longest ends, and its retries are rejected.
+SESSIONS_MAX: Final = 10_000  # beyond this, the session idle longest is evicted and its retries are rejected
+ANSWERS_MAX: Final = 1024  # cached results per session that the client has not acknowledged
 # Limit (Cluster): Changes that are kept for watches from a past revision.
-# Beyond: A watch from an older revision is refused.
-CHANGES_MAX: Final = 10_000  # remembered for those who watch from a revision …
-CHANGES_BYTES_MAX: Final = 8 << 20  # … with values of so many bytes: the last revision may go above either
+# Beyond: A watch from an older revision is rejected.
+CHANGES_MAX: Final = 10_000  # changes retained for watches from a past revision
+CHANGES_BYTES_MAX: Final = 8 << 20  # size of their values; the newest revision may exceed either limit
 _NO_ITEMS: Final = msgspec.Raw(b"\x80")
 _STATE_HEADER: Final = b"\x95"  # an array with the five fields of `State`
 
 
 class Lease(msgspec.Struct, array_like=True):
-    """Keys that go with it, and how often it was renewed."""
+    """A lease: its TTL, its renewal count and the keys that are deleted with it."""
 
     ttl_ms: int
     renewals: int = 0
-    keys: dict[bytes, bool] = msgspec.field(default_factory=dict)  # a set would have no order to rely on
-    until_ms: int = 0  # where members agree on the time, as those do that do not trust each other
+    # a dict, because a set has no deterministic order
+    keys: dict[bytes, bool] = msgspec.field(default_factory=dict)
+    until_ms: int = 0  # expiry in the members' agreed time; used only with PBFT
 
 
 class Session(msgspec.Struct, array_like=True):
-    """Answers that a client may ask for again."""
+    """A client session, with the cached results of requests that the client may retry."""
 
-    heard: int = 0  # index of its last request
+    heard: int = 0  # log index of its last request
     settled: int = 0
     answers: dict[int, Outcome] = msgspec.field(default_factory=dict)
 
 
 class State(msgspec.Struct, array_like=True):
-    """All of it, as a snapshot keeps it."""
+    """The store's complete state, as it is stored in a snapshot."""
 
-    applied: int = 0  # index of the last entry: one with the state, so that none is applied twice
+    applied: int = 0  # index of the last applied entry; saved with the state, so that none is applied twice
     revision: int = 0
     items: msgspec.Raw = _NO_ITEMS  # a map from keys to `Item`s; `Store` decodes it in batches
     leases: dict[int, Lease] = msgspec.field(default_factory=dict)
@@ -75,20 +78,23 @@ class State(msgspec.Struct, array_like=True):
 
 
 class Store:
-    """Apply entries in the order of the log; read between them."""
+    """The store's state machine. Apply entries in log order, and read between them."""
 
     def __init__(self, state: State | None = None, *, keeps_insertion_order: bool = False) -> None:
-        """`keeps_insertion_order`: see `InsertionOrderItems`. Raises one of `DECODE_ERRORS`."""
+        """With `keeps_insertion_order`, the store uses `InsertionOrderItems`.
+
+        Raises one of `DECODE_ERRORS`.
+        """
         self._state: Final = state or State()
         self._items: Final = InsertionOrderItems() if keeps_insertion_order else ItemMap()
         self._files: Final[dict[bytes, FileReference]] = {}
-        self.size_bytes = 0  # of all keys and values
+        self.size_bytes = 0  # total size of all keys and values
         read_items(memoryview(self._state.items), 0, self._load)
-        self._state.items = _NO_ITEMS  # it refers to the whole snapshot
+        self._state.items = _NO_ITEMS  # release the buffer, which references the whole snapshot
         self._guards: Final = Guards(key for key, _ in self._items.range(GUARDS, GUARDS_END))
         self._changes: deque[Change] = deque()
         self._changes_bytes = 0
-        self._changes_after = self._state.revision  # changes up to there are not remembered
+        self._changes_after = self._state.revision  # changes up to this revision are no longer retained
 
     def _load(self, items: dict[bytes, Item]) -> None:
         self._items.extend(items)
@@ -99,17 +105,20 @@ class Store:
 
     @property
     def applied(self) -> int:
-        """Index of the last entry."""
+        """The index of the last applied entry."""
         return self._state.applied
 
     @property
     def revision(self) -> int:
-        """Of the last change."""
+        """The store's current revision."""
         return self._state.revision
 
     @property
     def changed(self) -> int:
-        """The newest revision that is told to who watches: leases and sessions have revisions too."""
+        """The newest revision at which a key changed.
+
+        It can be below `revision`, which also counts leases and sessions.
+        """
         return self._changes[-1].revision if self._changes else self._changes_after
 
     def __len__(self) -> int:
@@ -118,53 +127,53 @@ class Store:
     # Reading
 
     def get(self, key: bytes) -> Item | None:
-        """What a key holds."""
+        """Return the item of a key, or None."""
         return self._items.get(key)
 
     def range(self, first: bytes, end: bytes, *, limit: int) -> list[tuple[bytes, Item]]:
-        """Keys from `first` up to and without `end` (empty: to the last), in order, at most `limit`."""
+        """Return up to `limit` entries from `first` to `end` (exclusive; empty for no end), in order."""
         return list(islice(self._items.range(first, end), limit))
 
     @property
     def files(self) -> Mapping[bytes, FileReference]:
-        """The files that keys stand for, by key."""
+        """The references of all stored files, by key."""
         return self._files
 
     @property
     def oldest(self) -> int:
-        """The first revision whose changes are remembered, and those of all that follow."""
+        """The oldest revision from which all changes are still retained."""
         return self._changes_after + 1
 
     def changes_after(self, revision: int) -> list[Change] | None:
-        """Everything that changed since, in order; None where that is not remembered any more."""
+        """Return all changes after a revision, in order, or None if they are no longer retained."""
         if revision < self._changes_after:
             return None
-        found: list[Change] = []
+        changes: list[Change] = []
         for change in reversed(self._changes):
             if change.revision <= revision:
                 break
-            found.append(change)
-        return found[::-1]
+            changes.append(change)
+        return changes[::-1]
 
     def leases(self) -> dict[int, Lease]:
-        """All there are: whoever leads looks when they run out."""
+        """Return all leases by ID. The leader monitors their expiry."""
         return self._state.leases
 
     def revoke_refusal(self, lease: int) -> str:
-        """Return why a guard would refuse to revoke a lease; empty if none would."""
+        """Return the error with which a guard would reject revoking a lease, or an empty string."""
         keys = self._state.leases[lease].keys if self._guards else ()
-        refused = self._guards.refused_by([Delete(key) for key in sorted(keys)], ())
-        guard = None if refused is None else self._items.get(refused[1])
-        return "" if refused is None or guard is None else refusal(refused[0], guard.value)
+        violation = self._guards.refused_by([Delete(key) for key in sorted(keys)], ())
+        guard = None if violation is None else self._items.get(violation[1])
+        return "" if violation is None or guard is None else refusal(violation[0], guard.value)
 
     # Changing
 
     def skip(self, index: int) -> None:
-        """An entry that is none of ours."""
+        """Mark an entry as applied without changing the store."""
         self._state.applied = index
 
     def apply(self, index: int, request: Request) -> Outcome:
-        """The next entry, and its answer. What is refused changes nothing."""
+        """Apply the next log entry and return its outcome. A rejected request changes nothing."""
         state = self._state
         state.applied = index
         if not request.session:
@@ -174,13 +183,21 @@ class Store:
             return Outcome(state.revision, is_done=False, error="the session is not known: open a new one")
         session.heard = index
         self._settle(session, request.settled)
-        known = session.answers.get(request.serial)
-        if known is not None:
-            return known
+        cached = session.answers.get(request.serial)
+        if cached is not None:
+            return cached
         if request.serial <= session.settled:
-            return Outcome(state.revision, is_done=False, error="answered before, and the answer was settled")
+            return Outcome(
+                state.revision,
+                is_done=False,
+                error="duplicate request: its response was already acknowledged",
+            )
         if len(session.answers) >= ANSWERS_MAX:
-            return Outcome(state.revision, is_done=False, error=f"{ANSWERS_MAX} answers are not settled")
+            return Outcome(
+                state.revision,
+                is_done=False,
+                error=f"too many unacknowledged responses in this session: the limit is {ANSWERS_MAX}",
+            )
         outcome = self._execute(request.operation)
         session.answers[request.serial] = outcome
         return outcome
@@ -200,10 +217,10 @@ class Store:
             needs = operation.then_needs if is_done else operation.otherwise_needs
             if not all(map(self._holds, needs)):
                 return Outcome(state.revision, is_done=False, error="a key that this needs has changed")
-            then, held = (
+            operations, passed_checks = (
                 (operation.then, operation.checks + needs) if is_done else (operation.otherwise, needs)
             )
-            return self._change(then, is_done=is_done, checks=held)
+            return self._change(operations, is_done=is_done, checks=passed_checks)
         if isinstance(operation, Grant | Open):
             state.revision += 1
             if isinstance(operation, Grant):
@@ -211,7 +228,7 @@ class Store:
             else:
                 state.sessions[state.revision] = Session(state.applied)
                 if len(state.sessions) > SESSIONS_MAX:
-                    del state.sessions[min(state.sessions, key=lambda one: state.sessions[one].heard)]
+                    del state.sessions[min(state.sessions, key=lambda session: state.sessions[session].heard)]
             return Outcome(state.revision)
         if isinstance(operation, Close):
             is_there = state.sessions.pop(operation.session, None) is not None
@@ -229,7 +246,7 @@ class Store:
         if operation.renewals is not None and operation.renewals != lease.renewals:
             return Outcome(state.revision, is_done=False, error="renewed meanwhile")
         outcome = self._change(tuple(Delete(key) for key in sorted(lease.keys)), is_done=True)
-        if not outcome.error:  # else whoever leads tries again, once nothing is locked
+        if not outcome.error:  # otherwise the leader retries once no key is locked
             del state.leases[operation.lease]
         return outcome
 
@@ -242,25 +259,29 @@ class Store:
     def _change(
         self, operations: Iterable[Put | Delete], *, is_done: bool, checks: Iterable[Check] = ()
     ) -> Outcome:
-        """All at one revision, or none. `checks`: those that held."""
+        """Apply all operations atomically at one revision. `checks` are the checks that passed."""
         state = self._state
         operations = tuple(operations)
-        if self._guards and (refused := self._guards.refused_by(operations, checks)):
-            guard = self._items.get(refused[1])
+        if self._guards and (violation := self._guards.refused_by(operations, checks)):
+            guard = self._items.get(violation[1])
             assert guard is not None
-            error = refusal(refused[0], guard.value)
+            error = refusal(violation[0], guard.value)
             return Outcome(state.revision, is_done=False, error=error)
-        for one in operations:
-            if isinstance(one, Put) and one.lease and one.lease not in state.leases:
-                return Outcome(state.revision, is_done=False, error=f"there is no lease {one.lease}")
+        for operation in operations:
+            if isinstance(operation, Put) and operation.lease and operation.lease not in state.leases:
+                return Outcome(state.revision, is_done=False, error=f"there is no lease {operation.lease}")
         count = 0
         revision = state.revision + 1
-        for one in operations:
-            if isinstance(one, Put):
-                self._put(one, revision)
+        for operation in operations:
+            if isinstance(operation, Put):
+                self._put(operation, revision)
                 count += 1
             else:
-                keys = [key for key, _ in self._items.range(one.key, one.end)] if one.end else [one.key]
+                keys = (
+                    [key for key, _ in self._items.range(operation.key, operation.end)]
+                    if operation.end
+                    else [operation.key]
+                )
                 count += sum(self._remove(key, revision) for key in keys)
         if count:
             state.revision = revision
@@ -305,7 +326,7 @@ class Store:
         self._changes_bytes += _size_of(change)
         while len(changes) > CHANGES_MAX or self._changes_bytes > CHANGES_BYTES_MAX:
             if changes[0].revision == change.revision:
-                break  # what changed at once is told at once, or not at all
+                break  # a revision is retained completely or not at all
             oldest = changes.popleft()
             self._changes_bytes -= _size_of(oldest)
             self._changes_after = oldest.revision
@@ -313,11 +334,11 @@ class Store:
     # Snapshots
 
     def encode(self) -> bytes:
-        """All of it. Members that applied the same entries give the same bytes."""
+        """Encode the whole store. Members that applied the same entries produce the same bytes."""
         return b"".join(self.encode_pieces())
 
     def encode_pieces(self) -> Iterator[bytes]:
-        """Return `encode()` in pieces, without copying the keys. Another thread may consume them later."""
+        """Return `encode()` in chunks, without copying the keys. Another thread may consume them later."""
         state = self._state
         head = _STATE_HEADER + _ENCODER.encode(state.applied) + _ENCODER.encode(state.revision)
         tail = _ENCODER.encode(state.leases) + _ENCODER.encode(state.sessions)
@@ -325,11 +346,11 @@ class Store:
 
     @classmethod
     def decode(cls, data: bytes | memoryview, *, keeps_insertion_order: bool = False) -> Store:
-        """The other way. It takes seconds for a large store. Raises one of `DECODE_ERRORS`."""
+        """Decode a store, which takes seconds if it is large. Raises one of `DECODE_ERRORS`."""
         return cls(_STATE.decode(data), keeps_insertion_order=keeps_insertion_order)
 
     def digest(self) -> str:
-        """Equal at equal `applied`, on every member."""
+        """Return the SHA-256 of the store. It is the same on all members with the same `applied`."""
         return hashlib.sha256(self.encode()).hexdigest()
 
 

@@ -1,4 +1,4 @@
-"""What a member tells one client who trusts nobody on the way: with a code that only these two can make."""
+"""Authenticates a member's responses to an untrusting client, with a code that only these two can compute."""
 
 from __future__ import annotations
 
@@ -13,19 +13,21 @@ from gateway.cluster.wire.frames import Reply, Vouch
 _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
-def vouched(what: Vouch, reply: Reply, keys: Keys) -> Reply:
-    """The answer to him, with our code; a refusal where we do not know him."""
+def vouched(request: Vouch, reply: Reply, keys: Keys) -> Reply:
+    """Return the reply with this member's authentication code, or a rejection if the client's
+    key is unknown.
+    """
     try:
-        code = keys.code(what.client, _body(what, reply))
+        code = keys.code(request.client, _body(request, reply))
     except KeyError:
-        return Reply(reply.id, None, "this member has no key of this client")
+        return Reply(reply.id, None, "this member has no public key for this client")
     return msgspec.structs.replace(reply, signed=code)
 
 
-def is_vouched(what: Vouch, reply: Reply, member: NodeId, keys: Keys) -> bool:
-    """Whether that member gave this answer to this question."""
-    return keys.is_code(member, _body(what, reply), reply.signed)
+def is_vouched(request: Vouch, reply: Reply, member: NodeId, keys: Keys) -> bool:
+    """Return whether `member` sent this reply to this request."""
+    return keys.is_code(member, _body(request, reply), reply.signed)
 
 
-def _body(what: Vouch, reply: Reply) -> bytes:
-    return _ENCODER.encode((what, msgspec.structs.replace(reply, signed=b"")))
+def _body(request: Vouch, reply: Reply) -> bytes:
+    return _ENCODER.encode((request, msgspec.structs.replace(reply, signed=b"")))

@@ -1,4 +1,7 @@
-"""Watches the store from outside: at one member, and where that fails at the next, from the same revision."""
+"""A client's watch on the store.
+
+It polls one member, and on failure continues on the next from the same revision.
+"""
 
 from __future__ import annotations
 
@@ -12,54 +15,54 @@ from gateway.cluster.wire.frames import Ask
 from gateway.cluster.wire.watch import Compacted, Course, Update
 from gateway.core.errors import RemoteProtocolError
 
-SILENCE_S: Final = 5.0  # a member that lives says a word after two
-_PAUSE_S: Final = 0.05  # before the next one is asked
+SILENCE_S: Final = 5.0  # response timeout; a live member responds within 2 s
+_PAUSE_S: Final = 0.05  # delay before trying the next member
 
 
 class Watch:
-    """`hear` again and again, then `close`."""
+    """A watch that fails over between members. Call `hear` repeatedly, then `close`."""
 
     def __init__(
         self, course: Course, members: Iterable[NodeId], connect: Callable[[NodeId], Awaitable[Link | str]]
     ) -> None:
-        """`connect`: to a member, or why not."""
+        """`connect` returns a connection to a member or an error message."""
         self._course: Final = course
-        self._order: Final = list(members)  # whom to ask next
+        self._order: Final = list(members)  # the order in which members are tried
         self._connect: Final = connect
         self._link: Link | None = None
 
-    async def hear(self, patience_s: float) -> list[Update]:
-        """What is next, from whoever says it first.
+    async def hear(self, timeout_s: float) -> list[Update]:
+        """Return the next updates, from the first member that provides them.
 
-        Raises `Compacted` where no member that can be asked has it any more, `NoAnswer` where all of them are
-        in trouble for `patience_s`.
+        Raises `Compacted` if no reachable member still has the next revision, and `NoAnswer` if all members
+        fail for `timeout_s`.
         """
         until: float | None = None
         compacted: dict[NodeId, Compacted] = {}
-        asked: set[NodeId] = set()
+        tried: set[NodeId] = set()
         while True:
             node = self._order[0]
-            asked.add(node)
+            tried.add(node)
             try:
-                found = await self._ask(node)
-            except Compacted as error:  # another one may keep more
+                result = await self._ask(node)
+            except Compacted as error:  # another member may retain more changes
                 compacted[node] = error
-                found = str(error)
-            if not isinstance(found, str):
-                return found
+                result = str(error)
+            if not isinstance(result, str):
+                return result
             self.close()
             self._order.append(self._order.pop(0))
-            if compacted and len(asked) == len(self._order):
+            if compacted and len(tried) == len(self._order):
                 raise min(compacted.values(), key=lambda error: error.oldest)
             now = asyncio.get_running_loop().time()
-            until = now + patience_s if until is None else until
+            until = now + timeout_s if until is None else until
             if now >= until:
-                silence = f"no word within {patience_s:g} s after revision {self._course.after}"
-                raise NoAnswer(f"{silence}: member {node}: {found}")
+                message = f"no response within {timeout_s:g} s after revision {self._course.after}"
+                raise NoAnswer(f"{message}: member {node}: {result}")
             await asyncio.sleep(_PAUSE_S)
 
     async def _ask(self, node: NodeId) -> list[Update] | str:
-        """What a member tells, or why it does not."""
+        """Poll a member once. Return its updates or an error message."""
         if self._link is None:
             link = await self._connect(node)
             if isinstance(link, str):
@@ -69,7 +72,7 @@ class Watch:
             async with asyncio.timeout(SILENCE_S):
                 reply = await self._link.ask(lambda id_: Ask(id_, self._course.question()))
         except TimeoutError:
-            return f"not a word for {SILENCE_S:g} s"
+            return f"no response for {SILENCE_S:g} s"
         if reply.outcome is None:
             return reply.reason
         try:
@@ -78,7 +81,7 @@ class Watch:
             return str(error)
 
     def close(self) -> None:
-        """Leave the member that is asked."""
+        """Close the connection to the current member."""
         if self._link is not None:
-            self._link.pump.drop("nobody watches here any more")
+            self._link.pump.drop("watch closed")
             self._link = None

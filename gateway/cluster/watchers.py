@@ -1,7 +1,7 @@
-"""Who waits outside for the next change of the store.
+"""Long-polling watches on the store.
 
-Each is answered once something changed, or with a word that nothing did, and asks again from the revision
-that he has. Nothing is kept here for him meanwhile: who reads slowly, or not at all, holds up nobody.
+A request completes when a key changes or the idle timeout expires. The client then repeats it from its last
+revision. Nothing is queued in between, so a slow or stalled client delays no others.
 """
 
 from __future__ import annotations
@@ -19,99 +19,99 @@ from gateway.cluster.wire.commands import Outcome
 from gateway.cluster.wire.frames import Reply
 from gateway.core.bounded import Bound, Level
 
-WORD_NS: Final = 2_000_000_000  # silence is never longer, as long as the member lives
+WORD_NS: Final = 2_000_000_000  # longest time without a response while the member is running
 # Limit (Cluster): Waiting watches at a member.
-# Beyond: The watch is refused.
+# Beyond: The watch is rejected.
 WATCHERS_MAX: Final = 1024
 WATCHERS: Final = Bound(
     noun="cluster_watching",
     unit="requests",
-    what="programs and people that wait for the next change of the store",
-    beyond="further ones are refused, and ask another member",
+    what="watch requests waiting for the next change to the store",
+    beyond="further watches are rejected, and their clients try another member",
     lost="refused",
     holds=("Watchers._waiting",),
 )
 
 
 class _Waiting(msgspec.Struct, frozen=True):
-    id: int  # his
+    id: int  # the client's request ID
     follow: Follow
     reply: Callable[[Reply], None]
     until_ns: int
 
 
 class Watchers:
-    """Of one store."""
+    """The pending watch requests on one store."""
 
     def __init__(self) -> None:
-        self._waiting: dict[int, _Waiting] = {}  # the one that waits longest first
+        self._waiting: dict[int, _Waiting] = {}  # oldest first
         self._next = 0
         self._refused = 0
-        self._revision = 0  # up to which all have heard
+        self._revision = 0  # all watches have been notified up to this revision
 
     def add(
         self, id_: int, follow: Follow, reply: Callable[[Reply], None], store: Store, now_ns: int
     ) -> None:
-        """Answer at once where there is something to tell; `reply` is called exactly once."""
-        waiting = _Waiting(id_, follow, reply, now_ns + WORD_NS)
-        if _tell(waiting, store):
+        """Register a watch, or respond at once if there are changes. `reply` is called exactly once."""
+        watch = _Waiting(id_, follow, reply, now_ns + WORD_NS)
+        if _tell(watch, store):
             return
         if len(self._waiting) >= WATCHERS_MAX:
             self._refused += 1
-            reply(Reply(id_, None, f"{WATCHERS_MAX} watchers wait already"))
+            reply(Reply(id_, None, f"too many watches: the limit is {WATCHERS_MAX}"))
             return
         self._next += 1
-        self._waiting[self._next] = waiting
+        self._waiting[self._next] = watch
 
     def tell(self, store: Store, now_ns: int, trouble: Callable[[], str]) -> None:
-        """What changed since the last time, to those whom it concerns; a word to those who wait for long.
+        """Respond to the watches affected by new changes, and to those whose idle timeout has expired.
 
-        `trouble()`: why this member may not hear of changes, which others do; empty where it does.
+        `trouble` returns why this member may be missing changes, or an empty string.
         """
         revision = store.revision
         if self._waiting and revision != self._revision:
             self._tell_changes(store)
         self._revision = revision
         while self._waiting:
-            number, waiting = next(iter(self._waiting.items()))
-            if now_ns < waiting.until_ns:
+            number, watch = next(iter(self._waiting.items()))
+            if now_ns < watch.until_ns:
                 return
             del self._waiting[number]
             if reason := trouble():
-                waiting.reply(Reply(waiting.id, None, reason))
+                watch.reply(Reply(watch.id, None, reason))
             else:
-                waiting.reply(Reply(waiting.id, Outcome(store.revision)))
+                watch.reply(Reply(watch.id, Outcome(store.revision)))
 
     def _tell_changes(self, store: Store) -> None:
         changes = store.changes_after(self._revision)
         keys = None if changes is None else sorted({change.key for change in changes})
-        for number, waiting in list(self._waiting.items()):
-            if (keys is None or _is_concerned(waiting.follow, keys)) and _tell(waiting, store):
+        for number, watch in list(self._waiting.items()):
+            if (keys is None or _is_concerned(watch.follow, keys)) and _tell(watch, store):
                 del self._waiting[number]
 
     def give_up(self, reason: str) -> None:
-        """This member tells nobody any more."""
+        """Fail all pending watch requests with `reason`."""
         waiting, self._waiting = self._waiting, {}
-        for one in waiting.values():
-            one.reply(Reply(one.id, None, reason))
+        for watch in waiting.values():
+            watch.reply(Reply(watch.id, None, reason))
 
     def deadline_ns(self) -> int | None:
-        """When the next one must hear a word."""
+        """Return when the next idle timeout expires, or None."""
         return next((waiting.until_ns for waiting in self._waiting.values()), None)
 
     def level(self) -> Level:
-        """How many wait."""
+        """Return the number of pending watches as a queue depth."""
         return WATCHERS.at(len(self._waiting), WATCHERS_MAX, self._refused)
 
 
 def _is_concerned(follow: Follow, keys: list[bytes]) -> bool:
-    """`keys`: sorted."""
+    """Return whether a watch covers any of the sorted `keys`."""
     at = bisect_left(keys, follow.first)
     return at < len(keys) and follow.concerns(keys[at])
 
 
 def _tell(waiting: _Waiting, store: Store) -> bool:
-    """Whether there was something."""
+    """Respond to a watch if there are changes or an error, and return whether it did."""
     outcome, changes = look_back(store, waiting.follow)
     if not changes and not outcome.error:
         return False

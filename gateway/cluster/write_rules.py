@@ -1,6 +1,7 @@
 """Enforces `at` and `keep` where a write enters the store.
 
-A kept key gets its guard in the transaction that writes it, so every engine refuses the next write.
+A key under a `keep` rule gets its guard in the transaction that writes it, so every engine rejects the next
+write.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
 _FIRST: Final = b"\x01"  # keys below this are internal: no rule applies to them
 _AGENT: Final = b"\x00sites/agent"  # every transaction of the site's agent checks this key
-_DETAILS: Final = b"\x00details/"  # and a key: its labels, which programs write with the same lease
+_DETAILS: Final = b"\x00details/"  # followed by a key: its labels, which programs write with the same lease
 
 Changes: TypeAlias = tuple[Put | Delete, ...]
 
@@ -48,11 +49,11 @@ def keep_lock(key: bytes, match: str, *, until_s: float) -> Put:
 class WriteRules:
     """The rules of one site. Falsy if none of them restricts writes."""
 
-    def __init__(self, rules: Sequence[SiteRule], own: str) -> None:
+    def __init__(self, rules: Sequence[SiteRule], local_site: str) -> None:
         self._rules: Final = tuple(rules)
-        self._own: Final = own
+        self._own: Final = local_site
         self._finder: Final = RuleFinder([rule.match for rule in rules])
-        self._is_needed: Final = any(rule.keep_ns or own not in rule.at for rule in rules)
+        self._is_needed: Final = any(rule.keep_ns or local_site not in rule.at for rule in rules)
 
     def __bool__(self) -> bool:
         return self._is_needed
@@ -64,21 +65,26 @@ class WriteRules:
         """
         if not isinstance(operation, Put | Transaction):
             return Admitted(operation)
-        whole = Transaction((), (operation,)) if isinstance(operation, Put) else operation
-        if whole.checks and whole.checks[0].key == _AGENT:
+        transaction = Transaction((), (operation,)) if isinstance(operation, Put) else operation
+        if transaction.checks and transaction.checks[0].key == _AGENT:
             return Admitted(operation)
         is_kept = False
-        for change in (*whole.then, *whole.otherwise):
+        for change in (*transaction.then, *transaction.otherwise):
             if isinstance(change, Put) and (rule := self._rule_of(change.key)) is not None:
                 self._check_site(change.key, rule)
                 is_kept |= bool(rule.keep_ns)
         if not is_kept:
             return Admitted(operation)
-        then, otherwise = self.with_locks(whole.then, now_ms), self.with_locks(whole.otherwise, now_ms)
-        locked = msgspec.structs.replace(whole, then=then, otherwise=otherwise)
-        if (problem := problem_of(locked)) and not problem_of(whole):
+        then_changes, otherwise = (
+            self.with_locks(transaction.then, now_ms),
+            self.with_locks(transaction.otherwise, now_ms),
+        )
+        locked = msgspec.structs.replace(transaction, then=then_changes, otherwise=otherwise)
+        if (problem := problem_of(locked)) and not problem_of(transaction):
             raise WriteDenied(f"nothing was written: with the locks that `keep` needs, {problem}")
-        return Admitted(locked, len(then) - len(whole.then), len(otherwise) - len(whole.otherwise))
+        return Admitted(
+            locked, len(then_changes) - len(transaction.then), len(otherwise) - len(transaction.otherwise)
+        )
 
     def check_site(self, key: bytes) -> None:
         """Raise `WriteDenied` if the key may not be stored at this site."""

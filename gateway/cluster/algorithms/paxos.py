@@ -1,4 +1,4 @@
-"""Multi-Paxos, as a group decides by it."""
+"""Adapts Multi-Paxos to the `Algorithm` interface."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.cluster.consensus.strategy import Members, NodeId, Record
 
 
 class PaxosAlgorithm:
-    """Multi-Paxos with these settings."""
+    """The `Algorithm` implementation for Multi-Paxos."""
 
     name = "paxos"
 
@@ -26,14 +26,14 @@ class PaxosAlgorithm:
         self.decode: Final = msgspec.msgpack.Decoder(messages.Message).decode
 
     def fold(self, members: Members) -> Saved:
-        """As `Algorithm.fold`."""
+        """Return the initial state into which the log is replayed."""
         return Saved(members, window=self.settings.window)
 
     def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> MultiPaxos:
-        """As `Algorithm.start`."""
+        """Create the Multi-Paxos strategy from the replayed state."""
         assert isinstance(fold, Saved)
         return MultiPaxos(node, fold, self.settings, seed=seed, now_ns=now_ns)
 
     def quarantine(self, promise: Record | None) -> Record | None:  # noqa: ARG002 - it does not help
-        """None: what an acceptor accepted is a promise too, and nobody else knows all of it."""
+        """Return None: every accepted entry is a promise too, and no other member knows all of them."""
         return None

@@ -1,4 +1,4 @@
-"""PBFT, as a group decides by it."""
+"""Adapts PBFT to the `Algorithm` interface."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from gateway.cluster.consensus.strategy import Members, NodeId, Record
 
 
 class PbftAlgorithm:
-    """PBFT with these settings, for one member of one group."""
+    """The `Algorithm` implementation for PBFT, for one member of one group."""
 
     name = "pbft"
 
     def __init__(self, settings: Settings, keys: Keys, *, wall_ms: Callable[[], int]) -> None:
-        """`wall_ms`: this member's idea of the time of day."""
+        """`wall_ms` returns this member's wall-clock time."""
         self.settings: Final = settings
         self.keys: Final = keys
         self._wall_ms: Final = wall_ms
@@ -30,14 +30,14 @@ class PbftAlgorithm:
         self.decode: Final = msgspec.msgpack.Decoder(Sealed).decode
 
     def fold(self, members: Members) -> Saved:
-        """As `Algorithm.fold`."""
+        """Return the initial state into which the log is replayed."""
         return Saved(members, window=self.settings.window)
 
-    def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> Pbft:  # noqa: ARG002 - no chance
-        """As `Algorithm.start`."""
+    def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> Pbft:  # noqa: ARG002 - not random
+        """Create the PBFT strategy from the replayed state."""
         assert isinstance(fold, Saved)
         return Pbft(node, fold, self.settings, self.keys, wall_ms=self._wall_ms, now_ns=now_ns)
 
     def quarantine(self, promise: Record | None) -> Record | None:  # noqa: ARG002 - it does not help
-        """None: what a member prepared is a promise too. It counts among those that may do anything."""
+        """Return None: every prepared entry is a promise too, so the member counts as faulty."""
         return None

@@ -1,4 +1,4 @@
-"""Raft, as a group decides by it."""
+"""Adapts Raft to the `Algorithm` interface."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.cluster.consensus.strategy import Kind, Members, NodeId, Record
 
 
 class RaftAlgorithm:
-    """Raft with these settings."""
+    """The `Algorithm` implementation for Raft."""
 
     name = "raft"
 
@@ -26,16 +26,18 @@ class RaftAlgorithm:
         self.decode: Final = msgspec.msgpack.Decoder(messages.Message).decode
 
     def fold(self, members: Members) -> Saved:
-        """As `Algorithm.fold`."""
+        """Return the initial state into which the log is replayed."""
         return Saved(members, memory_bytes_max=self.settings.memory_bytes)
 
     def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> Raft:
-        """As `Algorithm.start`."""
+        """Create the Raft strategy from the replayed state."""
         assert isinstance(fold, Saved)
         return Raft(node, fold, self.settings, seed=seed, now_ns=now_ns)
 
     def quarantine(self, promise: Record | None) -> Record | None:
-        """As `Algorithm.quarantine`: whoever does not know his vote could vote twice."""
+        """Return the promise marked as quarantined, or None if it is lost, because the member could then vote
+        twice.
+        """
         if promise is None:
             return None
         before = msgspec.msgpack.decode(promise.data, type=Promise)

@@ -1,4 +1,4 @@
-"""Zab, as a group decides by it."""
+"""Adapts Zab to the `Algorithm` interface."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.cluster.consensus.zab.zab import Zab
 
 
 class ZabAlgorithm:
-    """Zab with these settings."""
+    """The `Algorithm` implementation for Zab."""
 
     name = "zab"
 
@@ -26,14 +26,14 @@ class ZabAlgorithm:
         self.decode: Final = msgspec.msgpack.Decoder(messages.Message).decode
 
     def fold(self, members: Members) -> Saved:
-        """As `Algorithm.fold`."""
+        """Return the initial state into which the log is replayed."""
         return Saved(members, memory_bytes_max=self.settings.memory_bytes)
 
     def start(self, node: NodeId, fold: Fold, *, seed: int, now_ns: int) -> Zab:
-        """As `Algorithm.start`."""
+        """Create the Zab strategy from the replayed state."""
         assert isinstance(fold, Saved)
         return Zab(node, fold, self.settings, seed=seed, now_ns=now_ns)
 
     def quarantine(self, promise: Record | None) -> Record | None:  # noqa: ARG002 - it does not help
-        """None: what a follower acknowledged is a promise too."""
+        """Return None: every entry that a follower acknowledged is a promise too."""
         return None

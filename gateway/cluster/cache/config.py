@@ -1,4 +1,4 @@
-"""What users write of a copy of a cluster's store, for when it is not reached."""
+"""The `cache` section of the configuration: a local copy of a cluster's store for when it is unreachable."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from gateway.core.errors import Problem
 
 
 class CacheSection(Model):
-    """A copy of what this gateway uses of the store of a cluster."""
+    """A local cache of the keys that this gateway uses in a cluster's store."""
 
     cluster: Annotated[str, BeforeValidator(cluster_name), WithJsonSchema({"type": "string"})] = Field(
         "", description="Name of the cluster. Required on a gateway that is not a member."
     )
     members: Annotated[dict[int, Annotated[HostPort, Host(port_low=1)]], MemberNumbers] = Field(
         {},
-        description="Addresses of its members, as in their own section `cluster`. Required on a gateway "
-        "that is not a member.",
+        description="Addresses of the cluster's members, as in their `cluster` section. Required on a "
+        "gateway that is not a member.",
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None, description="CA certificates that verify the members (PEM)."
@@ -36,48 +36,49 @@ class CacheSection(Model):
         None, description="Private key of this certificate (PEM)."
     )
     # Limit (Storage platform): The local cache.
-    # Beyond: Unused keys are dropped first.
-    # Key: `max` of the cache
+    # Beyond: Unused keys are evicted first.
     max_bytes: Annotated[int, Size("1MB")] = Field(
         "100MB",
         validate_default=True,
         alias="max",
-        description="Largest size of the copy. Unused keys are dropped first.",
+        description="Maximum size of the cache. Unused keys are evicted first.",
     )
     keep_ns: Annotated[int, Duration("1m", "3650d")] = Field(
         "7d",
         validate_default=True,
         alias="keep",
-        description="Keys that nobody asked for in this time are dropped.",
+        description="Keys that are not read within this time are evicted.",
     )
     write: Literal["through", "back"] = Field(
         "through",
-        description="through: a change is refused while the store is not reached. back: it is kept on disk "
-        "and written to the store later.",
+        description="through: a change is rejected while the store is unreachable. back: it is queued on "
+        "disk and written to the store later.",
     )
     pin: list[Text] = Field(
-        [], description="Keys that are always here, also if nobody asked for them: `[recipe/*]`."
+        [], description="Keys that are always cached, even before the first read: `[recipe/*]`."
     )
 
     def of_member(self, cluster: ClusterSection) -> MemberCache:
-        """With what a member knows of its own cluster."""
-        known = {key: getattr(cluster, key) for key in ("members", "ca", "cert", "key_file")}
-        return MemberCache.model_construct(**{**dict(self), **known, "cluster": cluster.name})
+        """Return this section completed with the name, addresses and certificates of the member's own
+        cluster.
+        """
+        inherited = {key: getattr(cluster, key) for key in ("members", "ca", "cert", "key_file")}
+        return MemberCache.model_construct(**{**dict(self), **inherited, "cluster": cluster.name})
 
     def problems(self) -> Iterable[Problem]:
         if bool(self.cluster) is not bool(self.members):
-            missing, there = ("members", "cluster") if self.cluster else ("cluster", "members")
-            yield Problem((there,), f"{there} without {missing}", f"{missing}: beside it")
+            missing, present = ("members", "cluster") if self.cluster else ("cluster", "members")
+            yield Problem((present,), f"{present} without {missing}", f"{missing} in the same section")
         if len(self.members) > MEMBERS_MAX:
             yield Problem(("members",), f"{len(self.members)} members", f"at most {MEMBERS_MAX}")
         yield from all_or_none_problems(self)
-        for place, one in enumerate(self.pin):
-            if "*" in one.removesuffix("*"):
-                yield Problem(("pin", place), one, "a key, or the beginning of keys and one * behind it")
+        for index, pattern in enumerate(self.pin):
+            if "*" in pattern.removesuffix("*"):
+                yield Problem(("pin", index), pattern, "a key, or a key prefix followed by one *")
 
 
 class MemberCache(CacheSection):
-    """The same on a member: its store is that of its own cluster."""
+    """The `cache` section on a cluster member, which caches the store of its own cluster."""
 
 
 def read_cache(reading: Reading) -> CacheSection | None:
@@ -90,9 +91,15 @@ def read_cache(reading: Reading) -> CacheSection | None:
         return section
     if cluster is not None and cluster.algorithm != "pbft":
         return section.of_member(cluster)
-    place = reading.host.root.items[reading.key].place
+    position = reading.host.root.items[reading.key].place
     if cluster is not None:
-        reading.faults.add((place, "cache with pbft", "another algorithm"))
+        reading.faults.add((position, "cache with pbft", "another algorithm"))
     elif not reading.is_written("cluster"):
-        reading.faults.add((place, "cache on a gateway that is no member", "cluster and members in it"))
+        reading.faults.add(
+            (
+                position,
+                "cache on a gateway that is not a cluster member",
+                "cluster and members in the cache section",
+            )
+        )
     return None

@@ -1,4 +1,4 @@
-"""What a cache keeps on disk: copies, which may get lost, and changes that wait, which may not."""
+"""The cache's SQLite database: cached values, which may be lost, and queued changes, which must not be."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CREATE TABLE IF NOT EXISTS heard (revision INTEGER NOT NULL, at_s INTEGER NOT NU
 
 
 class Copy(msgspec.Struct, frozen=True):
-    """What a key held at a revision; without a value there was none."""
+    """A key's cached value at a revision. `value` is None if the key did not exist."""
 
     key: bytes
     value: bytes | None
@@ -30,7 +30,7 @@ class Copy(msgspec.Struct, frozen=True):
 
 
 class PendingChange(msgspec.Struct, frozen=True):
-    """A change that the store does not know yet; without a value the key is removed."""
+    """A queued change that is not in the store yet. `value` is None for a deletion."""
 
     number: int
     key: bytes
@@ -38,31 +38,36 @@ class PendingChange(msgspec.Struct, frozen=True):
 
 
 class KnownRevision(msgspec.Struct, frozen=True):
-    """Up to which revision everything was heard of, and when."""
+    """The revision up to which the cache has received all changes, and when it did."""
 
     revision: int
     at_s: int
 
 
 class CacheFile:
-    """One connection, used by one thread. Every method blocks, and raises `StorageError`.
+    """One database connection, used by one thread. Every method blocks and raises `StorageError`.
 
-    What could not be noted is made good with the next note: until then nothing outdated is read.
+    After a failed write, the next write repeats its deletions. Outdated values are not returned in the
+    meantime.
     """
 
     def __init__(self, path: Path) -> None:
-        """Nothing is opened yet."""
+        """The database is not opened until `open` is called."""
         self._path: Final = path
-        self.set_aside: Path | None = None  # a damaged file, with the changes that waited in it
+        # the new name of a damaged database, which still has its queued changes
+        self.set_aside: Path | None = None
         self._file: sqlite3.Connection | None = None
-        self._outdated: Final[set[bytes]] = set()  # keys whose copies are to go
-        self._are_doubtful = False  # all copies
-        self._written: Final[dict[bytes, int]] = {}  # by key, up to which change they are to go
+        self._outdated: Final[set[bytes]] = set()  # keys whose cached values must be deleted
+        self._are_doubtful = False  # whether all cached values must be marked as possibly outdated
+        # by key, the number up to which queued changes must be deleted
+        self._written: Final[dict[bytes, int]] = {}
 
     def open(self) -> tuple[KnownRevision, list[tuple[bytes, int, int]], list[PendingChange]]:
-        """(what was heard last, (key, size, revision) of each copy, changes that wait).
+        """Open the database.
 
-        It begins anew where the file is damaged.
+        Return the known revision, the (key, size, revision) of each cached value, and the queued changes.
+
+        A damaged database is renamed and replaced by an empty one.
         """
         self.close()
         try:
@@ -73,37 +78,37 @@ class CacheFile:
         except OSError as error:
             raise self._fault(error) from error
         self.close()
-        aside = self._path.with_name(f"{self._path.name}.damaged")
+        damaged_path = self._path.with_name(f"{self._path.name}.damaged")
         try:
-            self._path.replace(aside)
+            self._path.replace(damaged_path)
             log = self._path.with_name(f"{self._path.name}-wal")
-            if log.exists():  # where changes may wait, too
-                log.replace(aside.with_name(f"{aside.name}-wal"))
+            if log.exists():  # the WAL may hold queued changes too
+                log.replace(damaged_path.with_name(f"{damaged_path.name}-wal"))
             opened = self._open()
         except (sqlite3.Error, OSError) as error:
             raise self._fault(error) from error
-        self.set_aside = aside
+        self.set_aside = damaged_path
         return opened
 
     def _open(self) -> tuple[KnownRevision, list[tuple[bytes, int, int]], list[PendingChange]]:
         self._path.parent.mkdir(parents=True, exist_ok=True)
         self._file = open_database(self._path, _SCHEMA, mode=0o640)
-        heard = self._file.execute("SELECT revision, at_s FROM heard").fetchone() or (0, 0)
+        revision_row = self._file.execute("SELECT revision, at_s FROM heard").fetchone() or (0, 0)
         copies = self._file.execute(
             "SELECT key, length(key) + coalesce(length(value), 0), revision FROM copy"
         ).fetchall()
         changes = self._file.execute("SELECT number, key, value FROM change ORDER BY number").fetchall()
-        return KnownRevision(*heard), copies, [PendingChange(*row) for row in changes]
+        return KnownRevision(*revision_row), copies, [PendingChange(*row) for row in changes]
 
     def read(self, key: bytes) -> Copy | None:
-        """What was kept last."""
+        """Return a key's cached value, or None if it is not cached."""
         if key in self._outdated:
             return None
         rows = self._do("SELECT key, value, revision FROM copy WHERE key = ?", [(key,)])
         return Copy(*rows[0]) if rows else None
 
     def read_range(self, first: bytes, end: bytes, limit: int) -> list[Copy]:
-        """Keys that are there, in order."""
+        """Return up to `limit` cached values of existing keys from `first` to `end` (exclusive), in order."""
         rows = self._do(
             "SELECT key, value, revision FROM copy WHERE key >= ? AND key < ? AND value IS NOT NULL"
             " ORDER BY key LIMIT ?",
@@ -114,12 +119,12 @@ class CacheFile:
     def keep(
         self, copies: Iterable[Copy], *, gone: Iterable[bytes], heard: KnownRevision, now_s: int
     ) -> None:
-        """Note copies, forget others, and note what was heard."""
-        rows = [(one.key, one.value, one.revision, now_s) for one in copies]
+        """Store `copies`, delete the keys in `gone`, and record the known revision, in one transaction."""
+        rows = [(copy.key, copy.value, copy.revision, now_s) for copy in copies]
         self._outdated.update([row[0] for row in rows], gone)
-        doubts = [("UPDATE copy SET revision = 0", [()])] if self._are_doubtful else []
+        stale_updates = [("UPDATE copy SET revision = 0", [()])] if self._are_doubtful else []
         self._together(
-            *doubts,
+            *stale_updates,
             ("DELETE FROM copy WHERE key = ?", [(key,) for key in self._outdated]),
             ("INSERT OR REPLACE INTO copy VALUES (?, ?, ?, ?)", rows),
             ("DELETE FROM heard", [()]),
@@ -129,27 +134,32 @@ class CacheFile:
         self._are_doubtful = False
 
     def doubt(self) -> None:
-        """All copies may be outdated. It is noted with the next `keep`, as is what was heard since."""
+        """Mark all cached values as possibly outdated.
+
+        The next `keep` writes this together with the new revision.
+        """
         self._are_doubtful = True
 
     def touch(self, used: Iterable[bytes], *, now_s: int, oldest_s: int) -> list[bytes]:
-        """Note what was asked for of late. Returns keys that nobody asked for since `oldest_s`."""
+        """Update the last use of the `used` keys. Return the keys that were not used since `oldest_s`."""
         self._together(("UPDATE copy SET used_s = ? WHERE key = ?", [(now_s, key) for key in used]))
         return [key for (key,) in self._do("SELECT key FROM copy WHERE used_s < ?", [(oldest_s,)])]
 
     def wait(self, key: bytes, value: bytes | None) -> PendingChange:
-        """A change is to be written; it is on disk once this returns."""
+        """Queue a change for the store. It is on disk when this returns."""
         rows = self._do("INSERT INTO change (key, value) VALUES (?, ?) RETURNING number", [(key, value)])
         return PendingChange(rows[0][0], key, value)
 
     def written(self, change: PendingChange) -> None:
-        """The store knows it, or a newer one: then it needs no older one of the same key either."""
+        """Remove a change that has reached the store from the queue, with all older changes to
+        the same key.
+        """
         self._written[change.key] = max(change.number, self._written.get(change.key, 0))
         self._together(("DELETE FROM change WHERE key = ? AND number <= ?", [*self._written.items()]))
         self._written.clear()
 
     def close(self) -> None:
-        """End in order."""
+        """Close the database."""
         if self._file is not None:
             self._file.close()
             self._file = None

@@ -1,4 +1,4 @@
-"""Copies of files that are too large for the store: bounded, and each fetched once for all."""
+"""A size-limited cache of files that are too large for the store. Concurrent readers share one download."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from gateway.core.errors import GatewayError
 
 
 class FileCopies:
-    """`begin` first. What waits for the cluster stays until it is there."""
+    """The cached files. Call `begin` first. A file waiting for upload is kept until the cluster has it."""
 
     def __init__(
         self,
@@ -28,20 +28,23 @@ class FileCopies:
         worker: Worker,
         beside: Contents | None = None,
     ) -> None:
-        """`bytes_max()`: room that is left for them. `beside`: those of this gateway as a member."""
+        """`bytes_max` returns the space available for files.
+
+        `beside` is the member's content directory if this gateway is a member.
+        """
         self.contents: Final = contents
         self.exchange: Final = exchange
         self.worker: Final = worker
         self.sieve: Final = Sieve(0)
-        self.trouble = ""  # why one is not in the cluster yet, or not here
+        self.trouble = ""  # why the last upload or download failed
         self._bytes_max: Final = bytes_max
         self._beside: Final = beside
-        self._held: Final[dict[str, int]] = {}  # how often, by digest
+        self._held: Final[dict[str, int]] = {}  # hold count by digest
         self._fetching: Final[dict[str, asyncio.Task[None]]] = {}
 
-    def begin(self, found: Mapping[str, os.stat_result]) -> None:
-        """These are here from before."""
-        for digest, stat in found.items():
+    def begin(self, existing: Mapping[str, os.stat_result]) -> None:
+        """Register the files that are already in the directory."""
+        for digest, stat in existing.items():
             self._note(FileReference(digest, stat.st_size))
 
     def _note(self, reference: FileReference) -> None:
@@ -49,23 +52,27 @@ class FileCopies:
         entry.is_held |= reference.digest in self._held
 
     async def make_room(self) -> None:
-        """Whoever reads one of those that go has it open."""
+        """Evict files until the cache is within its size limit.
+
+        Readers that have opened a file are unaffected.
+        """
         self.sieve.bytes_max = max(0, self._bytes_max())
         for digest in self.sieve.make_room():
-            await self.worker.run(lambda digest=digest: self.contents.remove(digest.decode()))  # type: ignore[misc]  # mypy does not infer it
+            # mypy does not infer it
+            await self.worker.run(lambda digest=digest: self.contents.remove(digest.decode()))  # type: ignore[misc]
 
     def hold(self, reference: FileReference) -> None:
-        """It stays: its key is pinned, or the cluster does not have it yet."""
+        """Protect a file from eviction, because its key is pinned or it has not been uploaded yet."""
         self._held[reference.digest] = self._held.get(reference.digest, 0) + 1
         if (entry := self.sieve.get(reference.digest.encode())) is not None:
             entry.is_held = True
 
     def is_here(self, reference: FileReference) -> bool:
-        """Whether nobody needs to be asked for it."""
+        """Return whether a file is cached."""
         return self.sieve.get(reference.digest.encode()) is not None
 
     def release(self, reference: FileReference) -> None:
-        """For one reason less, as `hold` gave one."""
+        """Undo one `hold`."""
         count = self._held.pop(reference.digest, 1) - 1
         if count:
             self._held[reference.digest] = count
@@ -73,31 +80,35 @@ class FileCopies:
             entry.is_held = False
 
     async def deliver(self, reference: FileReference) -> None:
-        """As `FileExchange.deliver`."""
-        beside = self._beside
+        """Upload a file until a majority of the members has it. Raises `NoAnswer` or `StorageError`."""
+        member_contents = self._beside
         self.hold(reference)
         try:
-            if beside is not None:
-                await self.worker.run(lambda: self.contents.link(reference.digest, beside))
+            if member_contents is not None:
+                await self.worker.run(lambda: self.contents.link(reference.digest, member_contents))
             await self.exchange.deliver(reference)
         finally:
             self.release(reference)
 
     async def add(self, reference: FileReference) -> None:
-        """A new one is in the folder: whoever changes its key has it delivered."""
+        """Register a new file in the directory.
+
+        The code that sets its key uploads it. Raises `GatewayError` if it is too large.
+        """
         self._note(reference)
         if reference.size > self._bytes_max():
             await self.make_room()
-            raise GatewayError(f"found {reference.size} bytes, expected at most `max` of the cache")
+            raise GatewayError(f"found {reference.size} bytes, expected at most the cache's `max` size")
 
     async def have(self, reference: FileReference) -> None:
-        """Have a copy here. Raises `NoAnswer`, `StorageError`."""
+        """Ensure that an intact copy is cached. Raises `NoAnswer` or `StorageError`."""
         entry = self.sieve.get(reference.digest.encode())
         if entry is None or not await self._is_intact(reference):
             task = self._fetching.get(reference.digest)
             if task is None:
                 task = self._fetching[reference.digest] = asyncio.ensure_future(self._fetch(reference))
-                task.add_done_callback(lambda done: done.cancelled() or done.exception())  # if nobody waits
+                # mark the exception as retrieved
+                task.add_done_callback(lambda done: done.cancelled() or done.exception())
             await asyncio.shield(task)
             entry = self.sieve.get(reference.digest.encode())
         if entry is not None:
@@ -114,12 +125,12 @@ class FileCopies:
 
     async def _fetch(self, reference: FileReference) -> None:
         try:
-            beside = self._beside
+            member_contents = self._beside
             if (
-                beside is not None
-                and await self.worker.run(lambda: beside.size(reference.digest)) is not None
+                member_contents is not None
+                and await self.worker.run(lambda: member_contents.size(reference.digest)) is not None
             ):
-                await self.worker.run(lambda: beside.link(reference.digest, self.contents))
+                await self.worker.run(lambda: member_contents.link(reference.digest, self.contents))
             if not await self._is_intact(reference):
                 await self.exchange.fetch(reference)
             self._note(reference)
@@ -127,27 +138,27 @@ class FileCopies:
             del self._fetching[reference.digest]
 
     def close(self) -> None:
-        """Fetch nothing more."""
+        """Cancel the downloads and close the connections."""
         for task in self._fetching.values():
             task.cancel()
         self.exchange.close()
 
     async def forget_old(self, oldest_s: int) -> None:
-        """Those that nobody asked for since then."""
-        entries = {one.key.decode(): one for one in self.sieve}
+        """Evict the files that have not been used since `oldest_s`."""
+        entries = {entry.key.decode(): entry for entry in self.sieve}
 
         def old() -> list[str]:
-            found = []
+            removed = []
             for digest, entry in entries.items():
                 try:
                     if entry.is_visited or entry.is_held:
                         os.utime(self.contents.path(digest))
                     elif self.contents.path(digest).stat().st_mtime < oldest_s:
                         self.contents.remove(digest)
-                        found.append(digest)
-                except FileNotFoundError:  # somebody removed it by hand
-                    found.append(digest)
-            return found
+                        removed.append(digest)
+                except FileNotFoundError:  # it was deleted manually
+                    removed.append(digest)
+            return removed
 
         for digest in await self.worker.run(old):
             self.sieve.remove(digest.encode())

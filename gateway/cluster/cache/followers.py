@@ -1,4 +1,7 @@
-"""Who asks again and again what changed in the store: one watch for each goes on where it was."""
+"""Serves long-polling clients of the cache.
+
+Each client's watch is kept between polls and resumes where it stopped.
+"""
 
 from __future__ import annotations
 
@@ -7,27 +10,30 @@ from typing import Final, TypeAlias
 
 from gateway.cluster.client import Update
 
-IDLE_MAX: Final = 8  # watches that nobody waits for
+IDLE_MAX: Final = 8  # limit on watches kept open without a waiting client
 Watch: TypeAlias = Callable[[bytes, bytes, int], AsyncGenerator[Update, None]]
-"""(first key, end of the keys, revision to begin with)"""
+"""A function that starts a watch from (first key, end key, first revision)."""
 
 
 class Followers:
-    """By way of one client; they end with it."""
+    """A pool of watches on one `ClusterClient`. They end when it closes."""
 
     def __init__(self, watch: Watch) -> None:
         self._watch: Final = watch
         self._idle: Final[dict[tuple[bytes, bytes, int], AsyncGenerator[Update, None]]] = {}
 
     async def hear(self, first: bytes, end: bytes, *, after: int) -> Update:
-        """The next update, also one that says that nothing changed. Raises as `ClusterClient.watch`."""
+        """Return the next update, which may have no changes.
+
+        Raises the same errors as `ClusterClient.watch`.
+        """
         updates = self._idle.pop((first, end, after), None) or self._watch(first, end, after + 1)
         update = await anext(updates)
-        place = first, end, update.revision
-        idle = [self._idle.pop(place)] if place in self._idle else []
-        self._idle[place] = updates
+        position = first, end, update.revision
+        idle = [self._idle.pop(position)] if position in self._idle else []
+        self._idle[position] = updates
         if len(self._idle) > IDLE_MAX:
             idle.append(self._idle.pop(next(iter(self._idle))))
-        for one in idle:
-            await one.aclose()
+        for watch in idle:
+            await watch.aclose()
         return update

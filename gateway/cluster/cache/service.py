@@ -1,4 +1,4 @@
-"""The copy of a cluster's store, as a service of the gateway: `gateway cluster get` and `put` ask it."""
+"""The `cache` service: a local copy of a cluster's store that serves `gateway cluster get` and `put`."""
 
 from __future__ import annotations
 
@@ -48,39 +48,39 @@ from gateway.pipeline.views.source import ClusterView, MemberView
 T = TypeVar("T")
 TASK: Final = "cache"
 FILE: Final = "cache"
-PATIENCE_S: Final = 5.0  # for members to answer
+PATIENCE_S: Final = 5.0  # timeout for requests to the members
 SIZE: Final = Bound(
     noun="cache",
     unit="bytes",
-    what="copy of the store of a cluster",
-    beyond="what nobody asked for is forgotten",
+    what="local cache of a cluster's store",
+    beyond="unused keys are evicted",
     lost="forgotten",
     lost_unit="keys",
 )
 
 
 class CacheView(msgspec.Struct, frozen=True, kw_only=True):
-    """The copy at a glance."""
+    """The status of the cache."""
 
     cluster: str
     is_reached: bool
-    reason: str  # why not
+    reason: str  # why the store is unreachable
     keys: int
-    files: int  # larger values, whose copies are here
+    files: int  # number of cached files
     bytes: int
     max_bytes: int
-    waiting: int  # changes that the store does not know yet
+    waiting: int  # queued changes that are not in the store yet
     hits: int
     misses: int
 
 
 class CacheService(Service[CacheSection]):
-    """Implements `ClusterSource`; on a member, for keys alone."""
+    """The cache service. Implements `ClusterSource`; on a member, it serves only keys and files."""
 
     def __init__(
         self, *, home: Path, state: Path, filesystem: FileSystem, clock: Clock, supervisor: Supervisor
     ) -> None:
-        """`home`: the directory of the configuration."""
+        """`home` is the configuration directory."""
         self._filesystem: Final = filesystem
         self._home: Final = home
         self._state: Final = state
@@ -92,7 +92,7 @@ class CacheService(Service[CacheSection]):
         self._tls: MemberTls | None = None
 
     async def start(self, section: CacheSection) -> None:
-        """Raises `ConfigError` where certificates cannot be used."""
+        """Start the cache. Raises `ConfigError` if the certificates are unusable."""
         self._begin(section, self._made(section))
 
     def _begin(self, section: CacheSection, store: CachedStore) -> None:
@@ -102,33 +102,35 @@ class CacheService(Service[CacheSection]):
     def _made(self, section: CacheSection) -> CachedStore:
         self._tls = tls_of(section, self._home)
         tls = None if self._tls is None else self._tls.client
-        places = {number: MemberAddress(at.host, at.port) for number, at in section.members.items()}
+        addresses = {number: MemberAddress(at.host, at.port) for number, at in section.members.items()}
         worker = Worker("cache-files")
         contents = Contents(self._state / f"{FILE}-files", self._filesystem)
-        beside = None  # a member has every file already
+        member_contents = None  # a member has every file already
         if isinstance(section, MemberCache):
-            beside = Contents(self._state / f"{DIRECTORY}-files", self._filesystem)
+            member_contents = Contents(self._state / f"{DIRECTORY}-files", self._filesystem)
         self._files = FileCopies(
             contents,
             FileExchange(
                 contents,
-                places.keys,
-                lambda node: open_link(section.cluster, node, places=places, clock=self._clock, tls=tls),
+                addresses.keys,
+                lambda node: open_link(section.cluster, node, places=addresses, clock=self._clock, tls=tls),
                 worker=worker,
                 clock=self._clock,
             ),
             bytes_max=lambda: section.max_bytes - self._store.sieve.size,
             worker=worker,
-            beside=beside,
+            beside=member_contents,
         )
         return CachedStore(
-            lambda: ClusterClient(section.cluster, places, clock=self._clock, tls=tls, patience_s=PATIENCE_S),
+            lambda: ClusterClient(
+                section.cluster, addresses, clock=self._clock, tls=tls, patience_s=PATIENCE_S
+            ),
             CacheFile(self._state / FILE),
             Settings(
                 bytes_max=section.max_bytes,
                 keep_s=section.keep_ns / 1e9,
                 is_back=section.write == "back",
-                pinned=tuple([one.removesuffix("*").encode() for one in section.pin]),
+                pinned=tuple([pattern.removesuffix("*").encode() for pattern in section.pin]),
             ),
             clock=self._clock,
             worker=Worker(TASK),
@@ -136,7 +138,10 @@ class CacheService(Service[CacheSection]):
         )
 
     async def reload(self, section: CacheSection) -> bool:
-        """Begin again with the new one; copies and waiting changes stay. Raises as `start`, and goes on."""
+        """Restart with a new section, keeping cached values and queued changes.
+
+        On `ConfigError`, the old cache keeps running.
+        """
         if section != self._section:
             store = self._made(section)
             await self.stop()
@@ -146,13 +151,13 @@ class CacheService(Service[CacheSection]):
         return True
 
     async def stop(self) -> None:
-        """What waits is on disk."""
+        """Stop the cache. Queued changes remain on disk."""
         await self._supervisor.stop(TASK)
 
-    # What people see
+    # Status
 
     def status(self) -> CacheView:
-        """For `/v1/status`."""
+        """Return the cache's part of `/v1/status`."""
         store = self._store
         return CacheView(
             cluster=self._section.cluster,
@@ -168,7 +173,7 @@ class CacheService(Service[CacheSection]):
         )
 
     def components(self) -> tuple[Component, ...]:
-        """Return the copy of the store. It still serves reads while the store is unreachable."""
+        """Return the cache as a component. It still serves reads while the store is unreachable."""
         store, reason = self._store, "; ".join(self.health().warnings)
         replica = Component(
             kind=ComponentKind.REPLICA,
@@ -183,51 +188,52 @@ class CacheService(Service[CacheSection]):
         return (replica,)
 
     def health(self) -> ServiceHealth:
-        """Copies go on being there: it only warns."""
+        """Return the cache's warnings. It never fails, because cached values remain readable."""
         view, disk = self.status(), self._store.disk_trouble
-        warnings = [f"copies of the store of {view.cluster} cannot be kept: {disk}"] if disk else []
+        warnings = [f"cannot write the cache of the store of {view.cluster}: {disk}"] if disk else []
         if self._files.trouble:
-            warnings.append(f"a file is not where it is to be: {self._files.trouble}")
-        if aside := self._store.set_aside:
+            warnings.append(f"file transfer failed: {self._files.trouble}")
+        if damaged_path := self._store.set_aside:
             warnings.append(
-                f"its file was damaged and is now {aside}: changes that waited in it are not sent"
+                f"the cache database was damaged and was renamed to {damaged_path}: its queued changes will "
+                "not be sent"
             )
         if view.is_reached:
             return ServiceHealth(warnings=tuple(warnings))
-        waiting = f" (changes that wait for it: {view.waiting})" if view.waiting else ""
+        waiting = f" (queued changes: {view.waiting})" if view.waiting else ""
         return ServiceHealth(
-            warnings=(*warnings, f"the store of {view.cluster} is not reached{waiting}: {view.reason}")
+            warnings=(*warnings, f"the store of {view.cluster} is unreachable{waiting}: {view.reason}")
         )
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the size of the cache against its limit."""
         values, files = self._store.sieve, self._files.sieve
         return (SIZE.at(values.size + files.size, values.bytes_max, values.evicted + files.evicted),)
 
     def metrics(self) -> tuple[Family, ...]:
-        """How often the copy was enough."""
+        """Return the hit and miss counters."""
         store = self._store
         return (
-            _counter("gateway_cache_hits_total", "Keys that were in the copy of the store.", store.hits),
-            _counter("gateway_cache_misses_total", "Keys that a member was asked for.", store.misses),
+            _counter("gateway_cache_hits_total", "Reads that were served from the cache.", store.hits),
+            _counter("gateway_cache_misses_total", "Reads that had to be sent to a member.", store.misses),
         )
 
     # ClusterSource
 
     def serves(self, path: str, /) -> bool:
-        """As `ClusterServer.serves`. Beside a member, it serves only keys and files."""
+        """Return whether the cache handles a path. On a member, it handles only keys and files."""
         return not isinstance(self._section, MemberCache) or path.startswith((FILES, f"{PATH}/keys"))
 
     def file_requests(self) -> ClusterFiles:
-        """As `ClusterServer.file_requests`."""
+        """Return the handlers for files."""
         return self.large_values()
 
     def large_values(self) -> ClusterFiles:
-        """As `ClusterSource.large_values`."""
+        """Return the store for large values."""
         return ClusterFiles(self, self._files)
 
     def view(self) -> ClusterView:
-        """As `ClusterSource.view`: of somebody outside."""
+        """Return the cluster as a non-member sees it."""
         view = self.status()
         members = tuple(
             MemberView(number=number, address=str(at), role="voter", is_connected=False)
@@ -245,12 +251,12 @@ class CacheService(Service[CacheSection]):
         done: Callable[[KeyView | KeysView | Applied], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """As `ClusterSource.execute`."""
+        """Execute a request for keys. Other actions are rejected."""
         actions: dict[str, Callable[[ClusterRequest], Coroutine[Any, Any, KeyView | KeysView | Applied]]] = {
             "get": self._get, "list": self._list, "put": self._change, "delete": self._change,
         }  # fmt: skip
         if request.action not in actions:
-            refused(409, f"this gateway is no member of the cluster: ask a member for {request.action}")
+            refused(409, f"this gateway is not a cluster member: run {request.action} on a member")
             return
 
         self._answer(actions[request.action](request), done, refused)
@@ -262,31 +268,31 @@ class CacheService(Service[CacheSection]):
         done: Callable[[ChangesView], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """As `ClusterSource.follow`."""
+        """Wait for the next changes, and report them through one of the callbacks."""
         self._answer(self._changes(interest), done, refused)
 
     def _answer(
         self,
         work: Coroutine[Any, Any, T],
         done: Callable[[T], None],
-        refused: Callable[[int, str], None],
+        on_rejected: Callable[[int, str], None],
     ) -> None:
-        async def answer() -> None:
+        async def respond() -> None:
             try:
-                found = await work
+                result = await work
             except Compacted as error:
-                refused(410, str(error))
+                on_rejected(410, str(error))
             except (Unreached, StorageError) as error:
-                refused(503, str(error))
+                on_rejected(503, str(error))
             except GatewayError as error:
-                refused(400, str(error))
+                on_rejected(400, str(error))
             except Exception as error:
-                refused(500, f"{type(error).__name__}: {error}")
+                on_rejected(500, f"{type(error).__name__}: {error}")
                 raise
             else:
-                done(found)
+                done(result)
 
-        self._supervisor.launch("cache request", answer())
+        self._supervisor.launch("cache request", respond())
 
     async def _changes(self, interest: Interest) -> ChangesView:
         key = interest.key.encode()
@@ -297,18 +303,18 @@ class CacheService(Service[CacheSection]):
         )
 
     async def _get(self, request: ClusterRequest) -> KeyView:
-        answer = await self._store.get(request.key.encode())
-        return _view(answer.copy, answer.age_s, is_exact=request.is_exact)
+        result = await self._store.get(request.key.encode())
+        return _view(result.copy, result.age_s, is_exact=request.is_exact)
 
     async def _list(self, request: ClusterRequest) -> KeysView:
         copies, age_s, is_all = await self._store.find(request.key.encode())
-        keys = tuple([_view(one, age_s) for one in copies])
+        keys = tuple([_view(copy, age_s) for copy in copies])
         return KeysView(revision=self._store.revision, keys=keys, is_all=is_all)
 
     async def _change(self, request: ClusterRequest) -> Applied:
         value = request.value.encode() if request.action == "put" else None
         revision = await self._store.change(request.key.encode(), value)
-        text = f"{request.action} is {'done' if revision else 'on disk here, and goes to the store'}"
+        text = f"{request.action} is {'done' if revision else 'queued on disk for the store'}"
         return Applied(done=text, revision=revision)
 
 

@@ -1,8 +1,7 @@
-"""Which entries of a cache go first: SIEVE.
+"""The SIEVE cache eviction algorithm.
 
-A hand goes from the oldest to the newest, and takes the first that nobody asked for since it last came by.
-
-https://junchengyang.com/publication/nsdi24-SIEVE.pdf, algorithm 1.
+A hand moves from the oldest entry to the newest, and evicts the first one that was not accessed since it last
+passed. See https://junchengyang.com/publication/nsdi24-SIEVE.pdf, algorithm 1.
 """
 
 from __future__ import annotations
@@ -12,14 +11,14 @@ from typing import Final
 
 
 class Entry:
-    """One key. `is_held`: it stays whatever happens."""
+    """The cache entry of one key. An entry with `is_held` is never evicted."""
 
     __slots__ = ("is_held", "is_visited", "key", "newer", "older", "revision", "size")
 
     def __init__(self, key: bytes, size: int, revision: int) -> None:
         self.key = key
         self.size = size
-        self.revision = revision  # as of which the value is known
+        self.revision = revision  # the revision at which the value is known to be current
         self.is_visited = False
         self.is_held = False
         self.newer: Entry | None = None
@@ -27,7 +26,7 @@ class Entry:
 
 
 class Sieve:
-    """Entries in the order in which they came, at most so many bytes."""
+    """Cache entries in insertion order, with a limit on their total size."""
 
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max = bytes_max
@@ -45,11 +44,11 @@ class Sieve:
         return iter(self._entries.values())
 
     def get(self, key: bytes) -> Entry | None:
-        """Without a visit."""
+        """Return a key's entry, or None, without marking it as visited."""
         return self._entries.get(key)
 
     def put(self, key: bytes, size: int, revision: int) -> Entry:
-        """A new entry, or a known one with another size."""
+        """Add an entry, or update the size and revision of an existing one."""
         entry = self._entries.get(key)
         if entry is None:
             entry = self._entries[key] = Entry(key, 0, revision)
@@ -63,7 +62,7 @@ class Sieve:
         return entry
 
     def remove(self, key: bytes) -> None:
-        """It is gone."""
+        """Remove a key's entry if it exists."""
         entry = self._entries.pop(key, None)
         if entry is None:
             return
@@ -80,9 +79,9 @@ class Sieve:
             entry.older.newer = entry.newer
 
     def make_room(self) -> list[bytes]:
-        """Take out what is too much; those that went."""
-        gone: list[bytes] = []
-        passed = 0  # without finding any
+        """Evict entries until the size is within the limit, and return their keys."""
+        evicted_keys: list[bytes] = []
+        passed = 0  # entries skipped since the last eviction
         while self.size > self.bytes_max and passed <= 2 * len(self._entries):
             entry = self._hand or self._oldest
             if entry is None:
@@ -93,7 +92,7 @@ class Sieve:
                 passed += 1
                 continue
             self.remove(entry.key)
-            gone.append(entry.key)
+            evicted_keys.append(entry.key)
             passed = 0
-        self.evicted += len(gone)
-        return gone
+        self.evicted += len(evicted_keys)
+        return evicted_keys

@@ -1,7 +1,9 @@
-"""A copy of what this gateway uses of a cluster's store: quick, and there while no member is reached.
+"""A local cache of the keys that this gateway uses in a cluster's store.
 
-What was asked for once is kept, also that there is no such key. Changes are heard of within 2 s, so a copy is
-as good as the store while members are reached. What nobody asks for goes first when it is full.
+It is fast, and works while no member is reachable.
+
+The result of each read is cached, even if the key does not exist. Changes arrive within 2 s, so the cache is
+as good as the store while members are reachable. When it is full, unused keys are evicted first.
 """
 
 from __future__ import annotations
@@ -31,50 +33,50 @@ from gateway.core.errors import GatewayError, StorageError
 _log = logging.getLogger("gateway.cache")
 
 T = TypeVar("T")
-FRESH_NS: Final = 5_000_000_000  # without a word of any member, nobody knows whether copies are still right
-PAUSE_S: Final = 1.0  # before members are asked again
-SWEEP_S: Final = 600.0  # how often what is old goes
-WAITING_MAX: Final = 10_000  # changes
+FRESH_NS: Final = 5_000_000_000  # without an update from a member for this long, cached values may be stale
+PAUSE_S: Final = 1.0  # delay before a retry
+SWEEP_S: Final = 600.0  # interval for evicting unused keys
+WAITING_MAX: Final = 10_000  # limit on queued changes
 
 
 class Client(Protocol):
-    """What is used of `ClusterClient`."""
+    """The part of `ClusterClient` that the cache uses."""
 
     async def look(self, first: bytes, end: bytes = b"") -> Found:
-        """See there."""
+        """Read one key or a range of keys, with the revision."""
         ...
 
     def watch(self, first: bytes, end: bytes, *, from_revision: int) -> AsyncGenerator[Update, None]:
-        """See there."""
+        """Yield the changes from a revision onwards."""
         ...
 
     async def change(self, operation: Operation) -> Outcome:
-        """See there."""
+        """Apply an operation exactly once."""
         ...
 
 
 class Unreached(GatewayError):
-    """No member answers, and nobody here knows."""
+    """The request needs the store, and no member is reachable."""
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """What a key holds, as it was `age_s` ago."""
+    """A key's value as it was `age_s` seconds ago."""
 
     copy: Copy
     age_s: float = 0.0
 
 
 class Settings(msgspec.Struct, frozen=True):
-    """What users say of a cache."""
+    """The configured settings of a cache."""
 
     bytes_max: int
     keep_s: float
-    is_back: bool  # changes are written to disk first, and to the store when it is reached
-    pinned: tuple[bytes, ...] = ()  # keys that begin so are always here
+    is_back: bool  # write-back: changes are queued on disk, and sent when the store is reachable
+    pinned: tuple[bytes, ...] = ()  # keys with these prefixes are always cached
 
 
 class CachedStore:
-    """`run` it, and ask."""
+    """A cache in front of a cluster's store. Keep `run` running while reading and writing."""
 
     def __init__(
         self,
@@ -86,7 +88,7 @@ class CachedStore:
         worker: Worker,
         files: FileCopies | None = None,
     ) -> None:
-        """`worker`: for the file. `files`: contents that do not fit the store."""
+        """`worker` runs the database operations. `files` caches contents that are too large for the store."""
         self.files: Final = files
         self._connect: Final = connect
         self._file: Final = file
@@ -96,39 +98,41 @@ class CachedStore:
         self.sieve: Final = Sieve(settings.bytes_max)
         self._changes: Final = WaitingChanges(files, self._written)
         self.waiting: Final = self._changes.newest
-        self._pinned_files: Final[dict[bytes, FileReference]] = {}  # by key
+        # the files that pinned keys refer to, by key
+        self._pinned_files: Final[dict[bytes, FileReference]] = {}
         self._fetching: Final[dict[bytes, asyncio.Task[Copy]]] = {}
-        self._newer: Final[dict[bytes, Copy]] = {}  # heard of while the same key was fetched
+        # changes that arrived while the same key was being fetched
+        self._newer: Final[dict[bytes, Copy]] = {}
         self._client: Client | None = None
         self._followers: Followers | None = None
         self._heard_ns = 0
-        self.revision = 0  # up to which everything was heard
-        self._doubted_ns = 0  # when copies without a revision were right
-        self.trouble = "no member was reached yet"
-        self.disk_trouble = ""  # why nothing can be kept
-        self._is_told = False  # why it was not reached at the start
+        self.revision = 0  # all changes up to this revision have been received
+        self._doubted_ns = 0  # when the values without a revision were last known to be current
+        self.trouble = "no member has been reached yet"
+        self.disk_trouble = ""  # why the last disk operation failed
+        self._is_told = False  # whether a connection failure has been logged since the start
         self.hits = self.misses = 0
 
     @property
     def written(self) -> int:
-        """The number of waiting changes that have reached the store."""
+        """The number of queued changes that have reached the store."""
         return self._changes.completed
 
     @property
     def set_aside(self) -> str:
-        """Where a damaged file is, with the changes that waited in it; empty where there was none."""
+        """The path of the renamed damaged database with its queued changes, or an empty string."""
         return str(self._file.set_aside or "")
 
     @property
     def is_fresh(self) -> bool:
-        """Whether copies are as good as the store."""
+        """Whether the cache is connected and up to date with the store."""
         since_ns = self._clock.monotonic_ns() - self._heard_ns
         return self._client is not None and not self.trouble and since_ns < FRESH_NS
 
-    # Asking
+    # Reading and writing
 
     async def get(self, key: bytes) -> Answer:
-        """What a key holds. Raises `Unreached`, or `GatewayError` where it cannot be a key."""
+        """Return a key's value and its age. Raises `Unreached`, or `GatewayError` for an invalid key."""
         waiting, entry = self.waiting.get(key), self.sieve.get(key)
         if waiting is not None:
             return Answer(Copy(key, waiting.value, 0))
@@ -141,47 +145,51 @@ class CachedStore:
             else:
                 self.misses += 1
                 return fetched
-        kept = await self._on_disk(lambda: self._file.read(key))
-        if kept is None:  # it went in the meantime
+        cached = await self._on_disk(lambda: self._file.read(key))
+        if cached is None:  # evicted in the meantime
             return Answer(await self._fetch(key))
         entry.is_visited = True
         self.hits += 1
-        return Answer(kept, self._age_s(entry))
+        return Answer(cached, self._age_s(entry))
 
     async def find(self, prefix: bytes) -> tuple[Sequence[Copy], float, bool]:
-        """(keys that begin so, age in seconds, whether these are all that there are)."""
+        """Return the values of the keys with a prefix, their age in seconds, and whether the list is
+        complete.
+        """
         first, end = first_of(prefix), end_of(prefix)
         try:
-            found = await self._ask(lambda client: client.look(first, end))
+            result = await self._ask(lambda client: client.look(first, end))
         except Unreached:
             copies = await self._on_disk(lambda: self._file.read_range(first, end, 1000)) or []
             age_s, is_all = self._age_s(), any(prefix.startswith(pinned) for pinned in self.settings.pinned)
         else:
-            copies = [Copy(one.key, one.value, one.revision) for one in found.held]
-            await self._keep(copies, known_as_of=found.revision)
-            age_s, is_all = 0.0, found.is_all
-        kept = {one.key: one for one in copies}
+            copies = [Copy(entry.key, entry.value, entry.revision) for entry in result.held]
+            await self._keep(copies, known_as_of=result.revision)
+            age_s, is_all = 0.0, result.is_all
+        by_key = {copy.key: copy for copy in copies}
         for key, change in self.waiting.items():
             if key.startswith(prefix):
-                kept[key] = Copy(key, change.value, 0)
-        return [kept[key] for key in sorted(kept) if kept[key].value is not None], age_s, is_all
+                by_key[key] = Copy(key, change.value, 0)
+        return [by_key[key] for key in sorted(by_key) if by_key[key].value is not None], age_s, is_all
 
     async def changes(self, first: bytes, end: bytes, *, after: int | None) -> Update:
-        """What changed next of some keys, or the word that nothing did: see `ClusterClient.watch`.
+        """Return the next update for a key range, which may have no changes. See `ClusterClient.watch`.
 
-        Raises `Unreached`, or `Compacted` where that is too long ago.
+        Raises `Unreached`, or `Compacted` if the revision is too old.
         """
         if self._followers is None:
-            raise Unreached(f"the store is not reached: {self.trouble}")
+            raise Unreached(f"the store is unreachable: {self.trouble}")
         try:
             return await self._followers.hear(first, end, after=self.revision if after is None else after)
         except NoAnswer as error:
             raise Unreached(str(error)) from error
 
     async def change(self, key: bytes, value: bytes | None) -> int:
-        """Set or remove a key. Returns the revision, or 0: it is on this disk, and goes to the store later.
+        """Set a key, or delete it if `value` is None.
 
-        Raises `Unreached` where it must be in the store at once and that is not reached.
+        Return the revision, or 0 if the change is queued on disk.
+
+        Raises `Unreached` if the store is unreachable in write-through mode, or if the queue is full.
         """
         operation: Operation = Delete(key) if value is None else Put(key, value)
         if problem := problem_of(operation):
@@ -191,18 +199,16 @@ class CachedStore:
             if self.files is not None and reference is not None:
                 files = self.files
                 await self._ask(lambda _: files.deliver(reference))
-            unknown = "; whether the change was made is not known"
+            unknown = "; it is unknown whether the change was applied"
             outcome = await self._ask(lambda client: client.change(operation), unknown)
             await self._keep([Copy(key, value, outcome.revision)], known_as_of=outcome.revision)
             return outcome.revision
         waiting = list(self._changes)
         if len(waiting) >= WAITING_MAX:
-            raise Unreached(f"{WAITING_MAX} changes wait for the store already: {self.trouble}")
-        size = sum([_size_of(one.key, one.value) for one in waiting])
+            raise Unreached(f"the write queue is full with {WAITING_MAX} changes: {self.trouble}")
+        size = sum([_size_of(change.key, change.value) for change in waiting])
         if size + _size_of(key, value) > self.settings.bytes_max:
-            raise Unreached(
-                f"changes of {size} bytes wait for the store already, `max` is full: {self.trouble}"
-            )
+            raise Unreached(f"the write queue has reached `max` with {size} bytes of changes: {self.trouble}")
         self._changes.hold(value)
         self._changes.add(await self._in_thread(lambda: self._file.wait(key, value)))
         return 0
@@ -212,16 +218,16 @@ class CachedStore:
             await self._keep([Copy(change.key, change.value, revision)], known_as_of=revision)
         await self._on_disk(partial(self._file.written, change))
 
-    async def _ask(self, ask: Callable[[Client], Awaitable[T]], unknown: str = "") -> T:
+    async def _ask(self, request: Callable[[Client], Awaitable[T]], unknown: str = "") -> T:
         if self._client is None:
-            raise Unreached(f"the store is not reached: {self.trouble}")
+            raise Unreached(f"the store is unreachable: {self.trouble}")
         try:
-            return await ask(self._client)
+            return await request(self._client)
         except NoAnswer as error:
             raise Unreached(f"{error}{unknown}") from error
 
     async def _fetch(self, key: bytes) -> Copy:
-        """Once, however many ask."""
+        """Fetch a key from the store. Concurrent calls share one request."""
         task = self._fetching.get(key)
         if task is None:
             task = self._fetching[key] = asyncio.ensure_future(self._fetch_once(key))
@@ -231,12 +237,12 @@ class CachedStore:
     def _fetched(self, key: bytes, task: asyncio.Task[Copy]) -> None:
         del self._fetching[key]
         if not task.cancelled():
-            task.exception()  # whoever asked has it, if they still wait
+            task.exception()  # mark the exception as retrieved, in case no caller is still waiting
 
     async def _fetch_once(self, key: bytes) -> Copy:
         try:
-            found = await self._ask(lambda client: client.look(key))
-            copy = Copy(key, found.held[0].value if found.held else None, found.revision)
+            result = await self._ask(lambda client: client.look(key))
+            copy = Copy(key, result.held[0].value if result.held else None, result.revision)
             newer = self._newer.get(key)
             copy = copy if newer is None or newer.revision <= copy.revision else newer
             await self._keep([copy], known_as_of=copy.revision)
@@ -245,18 +251,20 @@ class CachedStore:
             self._newer.pop(key, None)
 
     def _age_s(self, entry: Entry | None = None) -> float:
-        """For how long nobody could say whether copies are right; 0 while members are reached."""
+        """Return the seconds since cached values were last known to be current, or 0 while the cache is
+        fresh.
+        """
         if entry is not None and not entry.revision:
             return (self._clock.monotonic_ns() - self._doubted_ns) / 1e9
         return 0.0 if self.is_fresh else (self._clock.monotonic_ns() - self._heard_ns) / 1e9
 
-    # Keeping
+    # Caching
 
     def _is_pinned(self, key: bytes) -> bool:
         return key.startswith(self.settings.pinned)
 
     async def _keep(self, copies: Iterable[Copy], *, known_as_of: int) -> None:
-        """Note what is newer than what is here."""
+        """Cache the given values, unless newer ones are already cached."""
         fresh = []
         for copy in copies:
             entry = self.sieve.get(copy.key)
@@ -268,8 +276,8 @@ class CachedStore:
             if entry.is_held and self.files is not None:
                 self._pin(self.files, copy)
             fresh.append(copy)
-        gone = self.sieve.make_room()
-        if await self._note([copy for copy in fresh if self.sieve.get(copy.key) is not None], gone):
+        evicted = self.sieve.make_room()
+        if await self._note([copy for copy in fresh if self.sieve.get(copy.key) is not None], evicted):
             return
         for copy in fresh:
             entry = self.sieve.get(copy.key)
@@ -286,25 +294,28 @@ class CachedStore:
 
     async def _note(self, copies: Sequence[Copy] = (), gone: Sequence[bytes] = ()) -> bool:
         now_s = self._now_s()
-        heard = KnownRevision(self.revision, now_s - int(self._age_s()))
+        known_revision = KnownRevision(self.revision, now_s - int(self._age_s()))
 
-        def keep() -> bool:
-            self._file.keep(copies, gone=gone, heard=heard, now_s=now_s)
+        def write() -> bool:
+            self._file.keep(copies, gone=gone, heard=known_revision, now_s=now_s)
             return True
 
-        return await self._on_disk(keep) is not None
+        return await self._on_disk(write) is not None
 
     async def _on_disk(self, work: Callable[[], T]) -> T | None:
-        """None where the disk fails: that may cost copies, and no answer."""
+        """Run a disk operation and return its result, or None if it fails.
+
+        A failure may lose cached values, but fails no request.
+        """
         try:
-            found = await self._in_thread(work)
+            result = await self._in_thread(work)
         except StorageError as error:
             if not self.disk_trouble:
-                _log.warning("copies of the store cannot be kept", extra={"reason": str(error)})
+                _log.warning("cannot write the store cache to disk", extra={"reason": str(error)})
             self.disk_trouble = str(error)
             return None
         self.disk_trouble = ""
-        return found
+        return result
 
     def _now_s(self) -> int:
         return self._clock.wall_ns() // 1_000_000_000
@@ -312,7 +323,7 @@ class CachedStore:
     # Running
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Open the cache and keep it up to date until cancelled."""
         try:
             await self._open()
             try:
@@ -334,13 +345,13 @@ class CachedStore:
             if opened is not None:
                 break
             await asyncio.sleep(PAUSE_S)
-        heard, copies, changes = opened
+        known_revision, copies, changes = opened
         if self.files is not None:
             self.files.begin(await self._on_disk(self.files.contents.begin) or {})
         if self.set_aside:
-            _log.warning("the copy of the store was damaged, and begins anew", extra={"kept": self.set_aside})
-        self.revision = heard.revision
-        since_s = max(0, self._now_s() - heard.at_s) if heard.at_s else 0
+            _log.warning("the store cache was damaged and has been reset", extra={"kept": self.set_aside})
+        self.revision = known_revision.revision
+        since_s = max(0, self._now_s() - known_revision.at_s) if known_revision.at_s else 0
         self._heard_ns = self._clock.monotonic_ns() - since_s * 1_000_000_000
         for key, size, revision in copies:
             self.sieve.put(key, size, revision).is_held = self._is_pinned(key)
@@ -364,14 +375,14 @@ class CachedStore:
                     )
             except GatewayError as error:
                 if not self.trouble or not self._is_told:
-                    _log.warning("the store of the cluster is not reached", extra={"reason": str(error)})
+                    _log.warning("the cluster's store is unreachable", extra={"reason": str(error)})
                 self.trouble, self._is_told = str(error), True
             finally:
                 self._client = self._followers = None
             await asyncio.sleep(PAUSE_S)
 
     async def _catch_up(self, client: Client) -> None:
-        """Pinned keys, and the revision to go on from."""
+        """Load the pinned keys, and determine the revision from which to watch."""
         if not self.revision:
             revision = (await client.look(b"\0")).revision
             await self._in_thread(self._file.doubt)
@@ -381,47 +392,56 @@ class CachedStore:
         for prefix in self.settings.pinned:
             first = prefix
             while True:
-                found = await client.look(first, end_of(prefix))
-                copies = [Copy(one.key, one.value, one.revision) for one in found.held]
-                await self._keep(copies, known_as_of=found.revision)
-                if found.is_all or not copies:
+                result = await client.look(first, end_of(prefix))
+                copies = [Copy(entry.key, entry.value, entry.revision) for entry in result.held]
+                await self._keep(copies, known_as_of=result.revision)
+                if result.is_all or not copies:
                     break
                 first = copies[-1].key + b"\0"
-            gone = [one.key for one in self.sieve if one.key.startswith(prefix) and not one.revision]
-            await self._keep([Copy(key, None, found.revision) for key in gone], known_as_of=found.revision)
+            deleted = [
+                entry.key for entry in self.sieve if entry.key.startswith(prefix) and not entry.revision
+            ]
+            await self._keep(
+                [Copy(key, None, result.revision) for key in deleted], known_as_of=result.revision
+            )
 
     async def _hear(self, client: Client) -> None:
-        """What changes in the store. Ends where too much was missed: then copies are asked for again."""
+        """Apply the store's changes to the cache.
+
+        If the revision is compacted, raise `Compacted` so that all values are fetched again.
+        """
         try:
             async for update in client.watch(b"\0", end_of(b""), from_revision=self.revision + 1):
-                known = [
-                    Copy(one.key, None if one.item is None else one.item.value, one.revision)
-                    for one in update.changes
-                    if self.sieve.get(one.key) is not None or self._is_pinned(one.key)
+                updated = [
+                    Copy(change.key, None if change.item is None else change.item.value, change.revision)
+                    for change in update.changes
+                    if self.sieve.get(change.key) is not None or self._is_pinned(change.key)
                 ]
                 self._newer.update(
                     {
-                        one.key: Copy(one.key, None if one.item is None else one.item.value, one.revision)
-                        for one in update.changes
-                        if one.key in self._fetching
+                        change.key: Copy(
+                            change.key, None if change.item is None else change.item.value, change.revision
+                        )
+                        for change in update.changes
+                        if change.key in self._fetching
                     }
                 )
                 self.revision = update.revision
-                if known:
-                    await self._keep(known, known_as_of=update.revision)
-                if not update.changes:  # nothing more changed up to now
+                if updated:
+                    await self._keep(updated, known_as_of=update.revision)
+                if not update.changes:  # the cache has caught up with the store
                     if self.trouble:
-                        _log.info("the store of the cluster is reached", extra={"revision": self.revision})
+                        _log.info("the cluster's store is reachable", extra={"revision": self.revision})
                     self._heard_ns, self.trouble = self._clock.monotonic_ns(), ""
         except Compacted:
             self.revision = 0
             raise
 
     async def _fill(self, files: FileCopies) -> None:
-        """Have the contents of pinned keys here, also if nobody asked for them."""
+        """Prefetch the files that pinned keys refer to."""
         while True:
             await asyncio.sleep(PAUSE_S)
-            missing = [one for one in self._pinned_files.values() if not files.is_here(one)]
+            missing = [reference for reference in self._pinned_files.values() if not files.is_here(reference)]
             for reference in missing if self.is_fresh else ():
                 try:
                     await files.have(reference)
@@ -431,7 +451,7 @@ class CachedStore:
                     files.trouble = str(error)
 
     async def _sweep(self) -> None:
-        """Forget what nobody asked for since long."""
+        """Periodically evict the keys that have not been used for `keep_s`."""
         while True:
             await asyncio.sleep(SWEEP_S)
             await self._forget_old()
@@ -440,10 +460,10 @@ class CachedStore:
         used = [entry.key for entry in self.sieve if entry.is_visited or entry.is_held]
         now_s = self._now_s()
         oldest_s = int(now_s - self.settings.keep_s)
-        gone = await self._on_disk(lambda: self._file.touch(used, now_s=now_s, oldest_s=oldest_s)) or []
-        for key in gone:
+        evicted = await self._on_disk(lambda: self._file.touch(used, now_s=now_s, oldest_s=oldest_s)) or []
+        for key in evicted:
             self.sieve.remove(key)
-        await self._note(gone=gone)
+        await self._note(gone=evicted)
         if self.files is not None:
             await self.files.forget_old(oldest_s)
 
@@ -454,7 +474,10 @@ def _size_of(key: bytes, value: bytes | None) -> int:
 
 
 async def until_one_ends(*works: Coroutine[None, None, None]) -> None:
-    """Run them beside each other; the others are ended with the first. Raises what that raised."""
+    """Run coroutines concurrently until the first one ends, then cancel the others.
+
+    Re-raises its exception.
+    """
     tasks = [asyncio.ensure_future(work) for work in works]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

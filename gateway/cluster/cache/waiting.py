@@ -1,4 +1,7 @@
-"""Changes that wait for the store (`write: back`): in order, and files beside the others."""
+"""The queue of changes for the store with `write: back`.
+
+Changes are sent in order; files have a separate queue.
+"""
 
 from __future__ import annotations
 
@@ -15,51 +18,58 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.cache")
 
-AGAIN_S: Final = 1.0  # before a file is tried again
+AGAIN_S: Final = 1.0  # delay before retrying a file upload
 
 
 class ClusterWriter(Protocol):
-    """What is used of `ClusterClient`."""
+    """The part of `ClusterClient` that the queue uses."""
 
     async def change(self, operation: Operation) -> Outcome:
-        """See there."""
+        """Apply an operation exactly once."""
         ...
 
 
 class WaitingChanges:
-    """All of them are on disk. `newest` has that of each key, which is what the key holds here."""
+    """The queued changes, which are all on disk.
+
+    `newest` has the last change to each key, which local reads return.
+    """
 
     def __init__(
         self, files: FileCopies | None, written: Callable[[PendingChange, int], Awaitable[None]]
     ) -> None:
-        """`written(change, revision)`: the store has it; revision 0: a newer one has replaced it."""
+        """`written(change, revision)` is called when a change leaves the queue.
+
+        Revision 0 means that a newer change replaced it.
+        """
         self.newest: Final[dict[bytes, PendingChange]] = {}
         self.completed = 0
         self._files: Final = files
         self._written: Final = written
-        self._lanes: Final[dict[bool, list[PendingChange]]] = {False: [], True: []}  # True: files
+        # True is the queue for files
+        self._lanes: Final[dict[bool, list[PendingChange]]] = {False: [], True: []}
         self._news: Final = {False: asyncio.Event(), True: asyncio.Event()}
-        self._turn: Final = asyncio.Lock()  # of who writes to the store
+        self._turn: Final = asyncio.Lock()  # serialises the two queues' writes to the store
 
     def __iter__(self) -> Iterator[PendingChange]:
         return iter([*self._lanes[False], *self._lanes[True]])
 
     def hold(self, value: bytes | None) -> None:
-        """A file that is nowhere else stays here."""
+        """Protect the file that a value refers to, if any, from eviction until it is uploaded."""
         reference = FileReference.of(value)
         if self._files is not None and reference is not None:
             self._files.hold(reference)
 
     def add(self, change: PendingChange) -> None:
-        """One more, which is on disk, and held."""
+        """Queue a change. It must already be on disk, and `hold` must have been called for it."""
         is_file = FileReference.of(change.value) is not None
         self.newest[change.key] = change
         self._lanes[is_file].append(change)
         self._news[is_file].set()
 
     async def write(self, client: ClusterWriter, *, are_files: bool) -> None:
-        """Until cancelled, or until the store is not reached."""
-        lane, news = self._lanes[are_files], self._news[are_files]
+        """Send one queue's changes to the store until cancelled, or until the store is unreachable."""
+        lane, wakeup = self._lanes[are_files], self._news[are_files]
         while True:
             while lane:
                 change = lane[0]
@@ -71,8 +81,8 @@ class WaitingChanges:
                 lane.pop(0)
                 self.completed += 1
                 self._release(change)
-            news.clear()
-            await news.wait()
+            wakeup.clear()
+            await wakeup.wait()
 
     def _release(self, change: PendingChange) -> None:
         reference = FileReference.of(change.value)
@@ -80,7 +90,7 @@ class WaitingChanges:
             self._files.release(reference)
 
     async def _deliver(self, change: PendingChange) -> bool:
-        """Whether members have what it stands for, or need it no more."""
+        """Upload a change's file if it has one and is not superseded. Return False if the upload failed."""
         files, reference = self._files, FileReference.of(change.value)
         if files is None or reference is None or self.newest.get(change.key) is not change:
             return True
@@ -89,7 +99,9 @@ class WaitingChanges:
         except GatewayError as error:
             if files.trouble != str(error):
                 key = change.key.decode(errors="replace")
-                _log.warning("a file waits for the cluster", extra={"key": key, "reason": str(error)})
+                _log.warning(
+                    "cannot upload a file to the cluster yet", extra={"key": key, "reason": str(error)}
+                )
             files.trouble = str(error)
             return False
         files.trouble = ""

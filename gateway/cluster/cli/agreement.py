@@ -1,4 +1,6 @@
-"""The part of `gateway cluster` by which people decide what sites could not agree on."""
+"""The `gateway cluster` commands with which an operator resolves in-doubt writes and moves leadership between
+sites.
+"""
 
 from __future__ import annotations
 
@@ -21,15 +23,17 @@ SILENT_S: Final = 20.0
 _CONFIRM: Final = 428
 
 
-@click.command(short_help="Decide a write that waits for another site.")
+@click.command(short_help="Commit or drop a write that waits for another site.")
 @click.argument("write", required=False)
 @click.argument("decision", type=click.Choice(["write", "drop"]), required=False)
 @_STATE
 def settle(write: str | None, decision: Literal["write", "drop"] | None, state: Path | None) -> None:
-    """Show writes that this site has promised to another one, and whose decision it does not know.
+    """List in-doubt writes, or decide one manually.
 
-    Their keys are locked until the other site is reached. If that lasts too long, `settle NAME write` makes
-    the write here, and `settle NAME drop` drops it: ask the other site what it has. The audit says who did.
+    These are writes that this site has promised to another site, and whose decision it has not received.
+    Their keys are locked until the other site is reachable. If that takes too long, check what the other site
+    has: `settle NAME write` applies the write here, and `settle NAME drop` discards it. The audit log records
+    who decided.
     """
     if write is None:
         for line in promises(state):
@@ -40,58 +44,73 @@ def settle(write: str | None, decision: Literal["write", "drop"] | None, state: 
     echo(settle_write(write, decision, state))
 
 
-@click.command(short_help="Show which site writes which keys.")
+@click.command(short_help="Show which site leads which keys.")
 @_STATE
 def leads(state: Path | None) -> None:
-    """Show which site writes the keys of each rule with `lead`, and the writes that are set aside here."""
+    """Show the leading site of each rule with `lead`.
+
+    Also lists the writes that are set aside at this site.
+    """
     for line in lead_lines(state):
         echo(line)
 
 
-@click.command("take-over", short_help="Have this site write keys that another one led.")
+@click.command("take-over", short_help="Make this site the leader for a rule's keys.")
 @click.argument("keys")
-@click.option("--yes", is_flag=True, help="The site that led is off, or cut off from all who write there.")
+@click.option(
+    "--yes", is_flag=True, help="Confirm that the leading site is off, or cut off from all its writers."
+)
 @_STATE
 def take_over(keys: str, state: Path | None, *, yes: bool) -> None:
-    """Have this site write KEYS, as the rule has them: `recipes/*`.
+    """Make this site the leader for KEYS.
 
-    If the site that leads is reached, it hands everything over first. If not, this says what may be lost, and
-    asks whether that site is off: two sites that write the same keys lose the work of one of them.
+    KEYS is the rule's pattern, such as `recipes/*`. If the leading site is reachable, it hands over all
+    changes first. Otherwise this command shows what may be lost, and asks whether that site is off: if two
+    sites write the same keys, the changes of one are lost.
     """
 
-    def confirm(what: str) -> bool:
-        echo(what, err=True)
-        return yes or click.confirm("Is that site off, or cut off from everybody who writes there?", err=True)
+    def confirm(warning: str) -> bool:
+        echo(warning, err=True)
+        return yes or click.confirm(
+            "Is that site off, or cut off from all clients that write there?", err=True
+        )
 
     echo(change_lead(keys, "take-over", state, confirm))
 
 
-@click.command("give-back", short_help="Return keys to the site that leads them by the rules.")
+@click.command("give-back", short_help="Return leadership to the site named in the rule.")
 @click.argument("keys")
 @_STATE
 def give_back(keys: str, state: Path | None) -> None:
-    """Return KEYS to the site that the rule names, once that has everything. Run this where they are led."""
+    """Return leadership of KEYS to the site in the rule.
+
+    The transfer happens once that site has caught up. Run this at the current leading site.
+    """
     echo(change_lead(keys, "give-back", state, lambda _: False))
 
 
-@click.command(short_help="Write again what a former leader set aside.")
+@click.command(short_help="Reapply a write that a former leader set aside.")
 @click.argument("key", required=False)
 @click.option("--all", "is_all", is_flag=True, help="Recover every key that is set aside at this site.")
 @_STATE
 def recover(key: str | None, state: Path | None, *, is_all: bool) -> None:
-    """Write the set-aside content of KEY again, through the site that leads now.
+    """Reapply the set-aside write for KEY.
 
-    It replaces what the key holds now. Run this at the site where `gateway cluster leads` lists the key.
+    The write goes through the current leading site and replaces the key's value. Run this at the site where
+    `gateway cluster leads` lists the key.
     """
     _settle_set_aside("recover", key, state, is_all=is_all)
 
 
-@click.command(short_help="Discard what a former leader set aside.")
+@click.command(short_help="Discard a write that a former leader set aside.")
 @click.argument("key", required=False)
 @click.option("--all", "is_all", is_flag=True, help="Dismiss every key that is set aside at this site.")
 @_STATE
 def dismiss(key: str | None, state: Path | None, *, is_all: bool) -> None:
-    """Discard the set-aside content of KEY for good. The key keeps what it holds now."""
+    """Permanently discard the set-aside write for KEY.
+
+    The key keeps its current value.
+    """
     _settle_set_aside("dismiss", key, state, is_all=is_all)
 
 
@@ -100,7 +119,7 @@ def _settle_set_aside(
 ) -> None:
 
     if bool(key) == is_all:
-        raise click.UsageError("Give either KEY or --all.")
+        raise click.UsageError("Specify either KEY or --all.")
     echo(settle_set_aside(do, key or "", state))
 
 
@@ -108,27 +127,37 @@ COMMANDS: Final = (settle, leads, take_over, give_back, recover, dismiss)
 
 
 def promises(state: Path | None) -> Iterator[str]:
-    """A line for each, and for what people decided otherwise than the other site."""
+    """Yield a line for each in-doubt write, and for each manual decision that differs from the
+    other site's.
+    """
     from gateway.cluster.cli.storage_requests import ask
     from gateway.cluster.storage.api.agreement import PromisesView
     from gateway.core.figures import rfc3339
 
-    found = msgspec.json.decode(ask("GET", "/promises", state), type=PromisesView)
-    if not found.promises and not found.conflicts:
-        yield "no write waits for another site"
-    if found.promises:
+    view = msgspec.json.decode(ask("GET", "/promises", state), type=PromisesView)
+    if not view.promises and not view.conflicts:
+        yield "no write is waiting for another site"
+    if view.promises:
         rows = [
-            (one.name, one.coordinator, rfc3339(one.since_ms * 1_000_000) or "", ", ".join(one.keys))
-            for one in found.promises
+            (
+                promise.name,
+                promise.coordinator,
+                rfc3339(promise.since_ms * 1_000_000) or "",
+                ", ".join(promise.keys),
+            )
+            for promise in view.promises
         ]
         yield from table([("NAME", "DECIDES", "SINCE", "KEYS"), *rows])
-    for one in found.conflicts:
-        did = "written" if one.was_written else "dropped"
-        yield f"! {', '.join(one.keys)}: {did} here by {one.by}, and not at {one.coordinator}: write it again"
+    for conflict in view.conflicts:
+        decision = "written" if conflict.was_written else "dropped"
+        yield (
+            f"! {', '.join(conflict.keys)}: {decision} here by {conflict.by}, but not "
+            f"at {conflict.coordinator}: write it again"
+        )
 
 
 def settle_write(name: str, decision: Literal["write", "drop"], state: Path | None) -> str:
-    """Raises `GatewayError`."""
+    """Apply or discard an in-doubt write, and return a message. Raises `GatewayError`."""
     from gateway.cluster.cli.storage_requests import ask
     from gateway.cluster.storage.api.agreement import Settlement
     from gateway.terminal.access_audit import written_down
@@ -136,40 +165,46 @@ def settle_write(name: str, decision: Literal["write", "drop"], state: Path | No
 
     with written_down(state or usual_state(), "settle-write", f"{name}: {decision}"):
         ask("POST", "/promises", state, Settlement(name=name, do=decision))
-    return f"{name} is {'written' if decision == 'write' else 'dropped'} at this site"
+    return f"{name} was {'written' if decision == 'write' else 'dropped'} at this site"
 
 
 def lead_lines(state: Path | None) -> Iterator[str]:
-    """A line for each rule with a site that leads."""
+    """Yield a line for each rule with a leading site, and for each set-aside write."""
     from gateway.cluster.cli.storage_requests import ask
     from gateway.cluster.storage.api.agreement import LeadsView
 
-    found = msgspec.json.decode(ask("GET", "/leads", state), type=LeadsView)
-    if not found.leads:
-        yield "no rule names a site that leads"
+    view = msgspec.json.decode(ask("GET", "/leads", state), type=LeadsView)
+    if not view.leads:
+        yield "no rule has a leading site"
     else:
-        rows = [(lead.match, lead.site, _state(lead)) for lead in found.leads]
+        rows = [(lead.match, lead.site, _state(lead)) for lead in view.leads]
         yield from table([("KEYS", "LEADS", "STATE"), *rows])
-    yield from map(_set_aside_line, found.set_aside)
-    for key, value in (
-        () if found.set_aside else found.beside.items()
-    ):  # from a gateway of the previous release
-        yield f"! {key}: this site had {value!r} when it led last, which the next one never got"
-    if unlisted := found.set_aside_count - len(found.set_aside):
+    yield from map(_set_aside_line, view.set_aside)
+    for key, value in () if view.set_aside else view.beside.items():  # from a gateway of the previous release
+        yield (
+            f"! {key}: this site had {value!r} when it was last the leader, and the next leader never "
+            "received it"
+        )
+    if unlisted := view.set_aside_count - len(view.set_aside):
         yield f"! and {unlisted} more"
-    if found.set_aside:
-        yield "`gateway cluster recover KEY` writes one again, `gateway cluster dismiss KEY` discards it"
+    if view.set_aside:
+        yield "`gateway cluster recover KEY` reapplies a write, `gateway cluster dismiss KEY` discards it"
 
 
 def _set_aside_line(write: SetAsideView) -> str:
-    what = f"{write.value!r}{'…' if write.size > len(write.value.encode()) else ''}"
+    description = f"{write.value!r}{'…' if write.size > len(write.value.encode()) else ''}"
     if write.kind != "value":
-        what = "a deletion" if write.kind == "deletion" else f"an object of {write.size} bytes"
+        description = "a deletion" if write.kind == "deletion" else f"an object of {write.size} bytes"
     labels = ", ".join(f"{name}={value}" for name, value in write.labels.items())
-    what += f" ({labels})" if labels else ""
+    description += f" ({labels})" if labels else ""
     if not write.site:
-        return f"! {write.key} is set aside: {what} was copied here, and the leading site no longer has it"
-    return f"! {write.key} is set aside: {write.site} wrote {what}, which the leading site never received"
+        return (
+            f"! {write.key} is set aside: {description} was copied here, and the leading site no "
+            "longer has it"
+        )
+    return (
+        f"! {write.key} is set aside: {write.site} wrote {description}, which the leading site never received"
+    )
 
 
 def settle_set_aside(do: Literal["recover", "dismiss"], key: str, state: Path | None) -> str:
@@ -188,7 +223,7 @@ def settle_set_aside(do: Literal["recover", "dismiss"], key: str, state: Path | 
                 break
         text = f"{do}ed {done} {'key' if done == 1 else 'keys'}"
         if outcome.left:
-            reasons = "; ".join(f"{name}: {why}" for name, why in [*outcome.failed.items()][:3])
+            reasons = "; ".join(f"{name}: {reason}" for name, reason in [*outcome.failed.items()][:3])
             raise GatewayError(f"{text}, {outcome.left} still set aside: {reasons or 'timed out, try again'}")
     return text
 
@@ -197,20 +232,27 @@ def _state(lead: LeadView) -> str:
     if lead.awaited:
         return f"writes wait until this site is compared with {' and '.join(lead.awaited)}"
     if lead.is_own:
-        return "this site writes them"
+        return "this site is the leader"
     if lead.is_paused:
-        return f"paused: {lead.site} runs an older release, or has another rule"
+        return f"paused: {lead.site} runs an older release or has a different rule"
     if lead.silent_s > SILENT_S:
-        return f"no word of {lead.site} for {lead.silent_s:.0f} s"
+        return f"no contact with {lead.site} for {lead.silent_s:.0f} s"
     if lead.missing:
-        return f"not all copied yet: {lead.missing} keys are up to {lead.age_s:.0f} s behind"
-    return "copied here" if lead.is_whole and lead.missing is not None else "not all copied yet"
+        return f"replicating: {lead.missing} keys are up to {lead.age_s:.0f} s behind"
+    return (
+        "replicated to this site"
+        if lead.is_whole and lead.missing is not None
+        else "not fully replicated yet"
+    )
 
 
 def change_lead(
     match: str, do: Literal["take-over", "give-back"], state: Path | None, confirm: Callable[[str], bool]
 ) -> str:
-    """Who leads then. `confirm`: whether somebody knows that a site does not lead any more."""
+    """Move leadership and return a message that names the new leader.
+
+    `confirm` asks the operator whether the old leader is off.
+    """
     from gateway.cluster.cli.storage_requests import ask
     from gateway.cluster.storage.api.agreement import LeadChange, LeadsView
     from gateway.terminal.access_audit import written_down
@@ -220,12 +262,12 @@ def change_lead(
     with written_down(state or usual_state(), do, match):
         try:
             body = ask("POST", "/leads", state, LeadChange(match=match, do=do))
-        except Refused as refused:
-            if refused.code != _CONFIRM:
+        except Refused as error:
+            if error.code != _CONFIRM:
                 raise
-            if not confirm(str(refused)):
+            if not confirm(str(error)):
                 raise GatewayError("nothing was changed") from None
             body = ask("POST", "/leads", state, LeadChange(match=match, do=do, is_confirmed=True))
-    found = msgspec.json.decode(body, type=LeadsView)
-    site = next(one.site for one in found.leads if one.match == match)
+    view = msgspec.json.decode(body, type=LeadsView)
+    site = next(lead.site for lead in view.leads if lead.match == match)
     return f"{site} leads {match}"

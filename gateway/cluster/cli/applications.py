@@ -1,4 +1,4 @@
-"""`gateway app add|list|change|rotate|revoke|remove`: programs that use the site's store."""
+"""`gateway app add|list|change|rotate|revoke|remove`: manages the programs that use the site's store."""
 
 from __future__ import annotations
 
@@ -20,44 +20,47 @@ if TYPE_CHECKING:
 
 _STATE: Final = state_option()
 _NAME: Final = click.argument("name")
-_MAY: Final = (
-    "What it may do: verbs (read, write, read-tags, command) and a pattern. Can be given several times."
-)
+_MAY: Final = "A permission: verbs (read, write, read-tags, command) and a pattern. Can be repeated."
 ANY: Final = "any"
-_NO_SECTION: Final = "this gateway has no applications: there is no section `storage` in its configuration"
+_NO_SECTION: Final = "this gateway has no applications: its configuration has no `storage` section"
 
 
 def _limits(command: Any) -> Any:
-    """Options that `add` and `change` share. `any` takes a limit away."""
+    """Add the limit options that `add` and `change` share. The value `any` removes a limit."""
     options = (
+        click.option("--until", metavar="TIME", help="Expiry, such as 2027-03-31; `any` for no expiry."),
         click.option(
-            "--until", metavar="TIME", help="No longer than this, such as 2027-03-31; `any` for good."
+            "--storage",
+            metavar="SIZE",
+            help="Storage quota for the values and objects that it writes, such as 20GB.",
         ),
-        click.option("--storage", metavar="SIZE", help="In values and objects that it wrote, such as 20GB."),
-        click.option("--keys", metavar="NUMBER", help="That it wrote."),
-        click.option("--calls", metavar="NUMBER", help="Each second, at each gateway."),
-        click.option("--rate", metavar="SIZE", help="Each second, at each gateway, such as 10MB."),
+        click.option("--keys", metavar="NUMBER", help="Maximum number of keys that it writes."),
+        click.option("--calls", metavar="NUMBER", help="Maximum calls per second at each gateway."),
+        click.option("--rate", metavar="SIZE", help="Maximum data per second at each gateway, such as 10MB."),
     )
     for option in reversed(options):
         command = option(command)
     return command
 
 
-@click.group(short_help="Let programs use the site's store, with rights of their own.")
+@click.group(short_help="Manage the programs that use the site's store.")
 def app() -> None:
-    """Applications: programs that use the site's store, objects, tags and commands (section `storage`).
+    """Manage the programs that use the site's store.
 
-    Each has a secret and rights of its own. Changes hold at once, at all gateways of the cluster.
+    Applications use the store, objects, tags and commands (section `storage`). Each has its own secret and
+    permissions. Changes take effect immediately on all gateways of the cluster.
     """
 
 
-@app.command(short_help="Add an application, and print its secret.")
+@app.command(short_help="Add an application and print its secret.")
 @_NAME
 @click.option("--may", multiple=True, required=True, metavar='"VERBS PATTERN"', help=_MAY)
 @_limits
 @_STATE
 def add(name: str, may: tuple[str, ...], state: Path | None, **limits: str | None) -> None:
-    """Add the application NAME, and print the id and the secret with which it gets in. They are shown once.
+    """Add the application NAME and print its credentials.
+
+    The ID and the secret are shown only once.
 
     gateway app add mes --may "read,write recipes/*" --may "command press/sp"
     """
@@ -66,44 +69,58 @@ def add(name: str, may: tuple[str, ...], state: Path | None, **limits: str | Non
 
 
 @app.command("list", short_help="List applications.")
-@click.option("--json", "as_json", is_flag=True, help="For programs: a line with an object for each.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per application.")
 @_STATE
 def list_applications(state: Path | None, *, as_json: bool) -> None:
-    """List all applications: what they may do, use, and until when."""
+    """List applications.
+
+    Shows each application's state, usage and permissions.
+    """
     write_out("\n".join(listed(state, as_json=as_json)))
 
 
-@app.command(short_help="Change rights and limits.")
+@app.command(short_help="Change an application's permissions and limits.")
 @_NAME
-@click.option("--may", multiple=True, metavar='"VERBS PATTERN"', help=f"{_MAY} These replace all it had.")
+@click.option(
+    "--may", multiple=True, metavar='"VERBS PATTERN"', help=f"{_MAY} Replaces all existing permissions."
+)
 @_limits
 @_STATE
 def change(name: str, may: tuple[str, ...], state: Path | None, **limits: str | None) -> None:
-    """Change what NAME may do, and how much. What is not named stays."""
+    """Change the permissions and limits of NAME.
+
+    Settings that are not specified stay unchanged.
+    """
     echo(change_application(name, may, limits, state))
 
 
-@app.command(short_help="Make a new secret.")
+@app.command(short_help="Create a new secret for an application.")
 @_NAME
 @click.option(
     "--keep-old",
     default="24h",
     show_default=True,
     metavar="DURATION",
-    help="How long the old one holds too; 0s: it ends at once, and its tokens with it.",
+    help="How long the old secret stays valid; 0s invalidates it and its tokens immediately.",
 )
 @_STATE
 def rotate(name: str, keep_old: str, state: Path | None) -> None:
-    """Make a new secret for NAME, and print it once. An application that was revoked gets in again."""
+    """Create a new secret for NAME and print it once.
+
+    This also restores access for a revoked application.
+    """
     for line in rotate_application(name, keep_old, state):
         echo(line)
 
 
-@app.command(short_help="Let an application in no more.")
+@app.command(short_help="Revoke an application's access.")
 @_NAME
 @_STATE
 def revoke(name: str, state: Path | None) -> None:
-    """End secrets and tokens of NAME at all gateways, and its streams. `rotate` lets it in again."""
+    """Revoke the secrets and tokens of NAME.
+
+    This applies to all gateways and closes its streams. `rotate` restores access.
+    """
     echo(revoke_application(name, state))
 
 
@@ -111,14 +128,14 @@ def revoke(name: str, state: Path | None) -> None:
 @_NAME
 @_STATE
 def remove(name: str, state: Path | None) -> None:
-    """Remove NAME. What it has written stays."""
+    """Remove NAME. The data that it wrote is kept."""
     echo(remove_application(name, state))
 
 
 def add_application(
     name: str, may: Sequence[str], limits: Mapping[str, str | None], state: Path | None
 ) -> Iterator[str]:
-    """Its id and secret, and what it may. Raises `GatewayError`."""
+    """Add an application, and yield lines with its ID, secret and permissions. Raises `GatewayError`."""
     body = {"id": name, "may": may, **_limits_of(limits)}
     view = _changed(state, "add-application", f"{name}: {'; '.join(may)}", "POST", "", body)
     yield from _secret_of(view)
@@ -128,17 +145,17 @@ def add_application(
 def change_application(
     name: str, may: Sequence[str], limits: Mapping[str, str | None], state: Path | None
 ) -> str:
-    """What holds from now on. Raises `GatewayError`."""
+    """Change an application, and return a line with its permissions. Raises `GatewayError`."""
     from gateway.cluster.storage.api.applications import said_of
 
     body = {**({"may": tuple(may)} if may else {}), **_limits_of(limits)}
-    whom = f"{name}: {said_of(body)}"
-    view = _changed(state, "change-application", whom, "PATCH", _one(name), body)
+    audit_details = f"{name}: {said_of(body)}"
+    view = _changed(state, "change-application", audit_details, "PATCH", _one(name), body)
     return f"{name} may {'; '.join(view.may)}"
 
 
 def rotate_application(name: str, keep_old: str, state: Path | None) -> Iterator[str]:
-    """The new secret. Raises `GatewayError`."""
+    """Rotate an application's secret, and yield the lines to print. Raises `GatewayError`."""
     from gateway.config.time_parsing import length_ns
 
     try:
@@ -148,41 +165,41 @@ def rotate_application(name: str, keep_old: str, state: Path | None) -> Iterator
     path = f"{_one(name)}/secret"
     view = _changed(state, "change-application-secret", name, "POST", path, {"keep_old_s": keep_s})
     yield from _secret_of(view)
-    yield f"the old secret holds for another {keep_old}" if keep_s else "the old secret has ended"
+    yield f"the old secret stays valid for {keep_old}" if keep_s else "the old secret is no longer valid"
 
 
 def revoke_application(name: str, state: Path | None) -> str:
-    """Raises `GatewayError`."""
+    """Revoke an application's credentials, and return a message. Raises `GatewayError`."""
     _changed(state, "revoke-application", name, "DELETE", f"{_one(name)}/secret")
-    return f"{name} gets in no more; `gateway app rotate {name}` gives it a new secret"
+    return f"{name} is revoked; `gateway app rotate {name}` creates a new secret"
 
 
 def remove_application(name: str, state: Path | None) -> str:
-    """Raises `GatewayError`."""
+    """Remove an application, and return a message. Raises `GatewayError`."""
     from gateway.terminal.access_audit import written_down
 
     with written_down(_home(state), "remove-application", name):
         _ask("DELETE", _one(name), state)
-    return f"{name} is removed"
+    return f"{name} was removed"
 
 
 def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
-    """A line for each. Raises `GatewayError`."""
+    """Yield a line for each application. Raises `GatewayError`."""
     from gateway.cluster.storage.api.applications import ApplicationView
 
     views = msgspec.json.decode(_ask("GET", "", state), type=tuple[ApplicationView, ...])
     if as_json:
-        yield from (msgspec.json.encode(one).decode() for one in views)
+        yield from (msgspec.json.encode(view).decode() for view in views)
     elif not views:
-        yield 'no applications: gateway app add NAME --may "read recipes/*"'
+        yield 'no applications: add one with gateway app add NAME --may "read recipes/*"'
     else:
         yield from table([("NAME", "STATE", "KEYS", "STORED", "MAY"), *map(_row, views)])
 
 
-def _row(one: ApplicationView) -> tuple[str, ...]:
-    if not one.is_counted:
-        return one.id, one.state, "unknown", "unknown", "; ".join(one.may)
-    return one.id, one.state, str(one.keys), f"{one.quota_used_bytes / 1e6:.1f} MB", "; ".join(one.may)
+def _row(view: ApplicationView) -> tuple[str, ...]:
+    if not view.is_counted:
+        return view.id, view.state, "unknown", "unknown", "; ".join(view.may)
+    return view.id, view.state, str(view.keys), f"{view.quota_used_bytes / 1e6:.1f} MB", "; ".join(view.may)
 
 
 def _secret_of(view: ApplicationView) -> Iterator[str]:
@@ -195,26 +212,26 @@ def _one(name: str) -> str:
 
 
 def _limits_of(limits: Mapping[str, str | None]) -> dict[str, int | None]:
-    """Options as the API has them. Raises `GatewayError`."""
+    """Convert the limit options to API fields. Raises `GatewayError`."""
     from pydantic_core import PydanticCustomError
 
-    found: dict[str, int | None] = {}
+    fields: dict[str, int | None] = {}
     for option, (field, parse) in _OPTIONS.items():
         text = limits[option]
         if text is None:
             continue
         try:
-            found[field] = (None if option == "until" else 0) if text == ANY else parse(text)
+            fields[field] = (None if option == "until" else 0) if text == ANY else parse(text)
         except PydanticCustomError as error:
             raise GatewayError(f"--{option}: {error.message()}") from None
         except ValueError as error:
             raise GatewayError(f"--{option}: {error}") from None
-    return found
+    return fields
 
 
 def _number(text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) < 16 and int(text) > 0):
-        raise ValueError(f"found {text!r:.50}, expected a whole number above 0, or {ANY}")
+        raise ValueError(f"found {text!r:.50}, expected an integer above 0, or {ANY}")
     return int(text)
 
 
@@ -240,24 +257,27 @@ _OPTIONS: Final[Mapping[str, tuple[str, Any]]] = {
 
 
 def _changed(
-    state: Path | None, did: str, whom: str, method: str, path: str, body: object = None
+    state: Path | None, action: str, audit_details: str, method: str, path: str, body: object = None
 ) -> ApplicationView:
-    """First the line in the audit, then the change."""
+    """Write the audit record, then send the change and return the updated application."""
     from gateway.cluster.storage.api.applications import ApplicationView
     from gateway.terminal.access_audit import written_down
 
-    with written_down(_home(state), did, whom):
+    with written_down(_home(state), action, audit_details):
         return msgspec.json.decode(_ask(method, path, state, body), type=ApplicationView)
 
 
 def _home(state: Path | None) -> Path:
-    """Where the audit is."""
+    """Return the state directory, which holds the audit log."""
     from gateway.terminal.http_client import usual_state
 
-    home = state or usual_state()
-    if not home.is_dir():
-        raise GatewayError(f"found no state directory at {home}: no gateway runs here, or --state names it")
-    return home
+    state_dir = state or usual_state()
+    if not state_dir.is_dir():
+        raise GatewayError(
+            f"found no state directory at {state_dir}: start the gateway, or specify the directory "
+            "with --state"
+        )
+    return state_dir
 
 
 def _ask(method: str, path: str, state: Path | None, body: object = None) -> bytes:

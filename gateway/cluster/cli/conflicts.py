@@ -1,4 +1,4 @@
-"""The part of `gateway cluster` by which people decide what counts where several sites changed a key."""
+"""The `gateway cluster` commands that list and resolve conflicting changes to a key at several sites."""
 
 from __future__ import annotations
 
@@ -17,28 +17,31 @@ if TYPE_CHECKING:
 
 _STATE: Final = state_option()
 PATH: Final = "/conflicts"
-VALUE_CHARACTERS: Final = 60  # of a value in the table
+VALUE_CHARACTERS: Final = 60  # maximum length of a value in the table
 
 
-@click.command(short_help="List keys that several sites changed.")
-@click.option("--json", "as_json", is_flag=True, help="For programs: a line with an object for each key.")
+@click.command(short_help="List keys with conflicting changes at several sites.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per key.")
 @_STATE
 def conflicts(state: Path | None, *, as_json: bool) -> None:
-    """List keys that several sites changed without knowing of each other, and what each site has.
+    """List keys with conflicting changes at several sites.
 
-    Each site keeps its own value until `gateway cluster resolve KEY SITE` decides. Also lists changes
-    that cannot be sent or applied, and fields in which one of two changes has won.
+    Shows each site's value. Each site keeps its own value until `gateway cluster resolve KEY SITE` decides.
+    Also lists changes that cannot be sent or applied, and fields in which one of two changes has won.
     """
     for line in listed(state, as_json=as_json):
         echo(line)
 
 
-@click.command(short_help="Decide which site's value of a key counts.")
+@click.command(short_help="Resolve a conflict by choosing one site's value.")
 @click.argument("key")
 @click.argument("site")
 @_STATE
 def resolve(key: str, site: str, state: Path | None) -> None:
-    """Let what SITE has of KEY count for all sites. That site must be reached. The audit says who decided."""
+    """Use SITE's value of KEY at all sites.
+
+    That site must be reachable. The audit log records who decided.
+    """
     echo(resolve_conflict(key, site, state))
 
 
@@ -46,15 +49,15 @@ COMMANDS: Final = (conflicts, resolve)
 
 
 def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
-    """A line for each site's value. Raises `GatewayError`."""
+    """Yield a line for each site's value of each conflicting key. Raises `GatewayError`."""
     from gateway.cluster.cli.storage_requests import ask
     from gateway.cluster.storage.api.conflicts import Conflict
 
     conflicts = msgspec.json.decode(ask("GET", PATH, state), type=tuple[Conflict, ...])
     if as_json:
-        yield from (msgspec.json.encode(one).decode() for one in conflicts)
+        yield from (msgspec.json.encode(conflict).decode() for conflict in conflicts)
     elif not conflicts:
-        yield "no key waits for a decision"
+        yield "no conflicts"
     else:
         rows = [row for conflict in conflicts for row in _rows(conflict)]
         yield from table([("KEY", "SITE", "CHANGED", "VALUE"), *rows])
@@ -69,8 +72,13 @@ def _rows(conflict: Conflict) -> Iterator[tuple[str, ...]]:
             *cells, value = _row(conflict, choice)
             yield *cells, f"{field.field or 'all'} = {value} ({'won' if choice is field.winner else 'lost'})"
     for stuck in conflict.stuck:
-        what = "cannot be applied here" if stuck.is_incoming else "does not get there"
-        yield conflict.key, stuck.site, rfc3339(stuck.since_ms * 1_000_000) or "", f"({what}: {stuck.reason})"
+        problem = "cannot be applied here" if stuck.is_incoming else "cannot be sent there"
+        yield (
+            conflict.key,
+            stuck.site,
+            rfc3339(stuck.since_ms * 1_000_000) or "",
+            f"({problem}: {stuck.reason})",
+        )
 
 
 def _row(conflict: Conflict, choice: Choice) -> tuple[str, ...]:
@@ -90,7 +98,7 @@ def _worded(choice: Choice) -> str:
 
 
 def resolve_conflict(key: str, site: str, state: Path | None) -> str:
-    """Raises `GatewayError`."""
+    """Resolve a conflict in favour of a site, and return a message. Raises `GatewayError`."""
     from gateway.cluster.cli.storage_requests import ask
     from gateway.cluster.storage.api.conflicts import Decision
     from gateway.terminal.access_audit import written_down
@@ -98,4 +106,4 @@ def resolve_conflict(key: str, site: str, state: Path | None) -> str:
 
     with written_down(state or usual_state(), "resolve-conflict", f"{key}: {site}"):
         ask("POST", PATH, state, Decision(key, site))
-    return f"{key}: what {site} has counts for all sites"
+    return f"{key}: the value of {site} now applies to all sites"

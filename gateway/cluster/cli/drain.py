@@ -1,4 +1,4 @@
-"""`gateway cluster drain`: programs leave a gateway before it is stopped."""
+"""`gateway cluster drain`: redirects client programs to other gateways before this one is stopped."""
 
 from __future__ import annotations
 
@@ -19,14 +19,15 @@ LOOK_S: Final = 0.5
 LEAVE_S: Final = 90.0
 
 
-@click.command(short_help="Send programs to the other gateways, before you stop this one.")
+@click.command(short_help="Redirect client programs before stopping this gateway.")
 @click.option("--undo", is_flag=True, help="Serve programs again.")
 @_STATE
 def drain(state: Path | None, *, undo: bool) -> None:
-    """Take this gateway's storage platform out of service without a failed call.
+    """Drain this gateway's storage platform.
 
-    Programs hear which other gateways there are, calls under way end, and watches go on elsewhere from where
-    they were. Devices, uplinks and the gateway's part in the cluster stay as they are.
+    No call fails: programs are redirected to the other gateways, calls in progress complete, and watches
+    resume elsewhere at the same position. Devices, uplinks and the gateway's cluster membership are
+    unaffected.
     """
     for line in change(state, is_drained=not undo):
         echo(line)
@@ -36,22 +37,22 @@ COMMANDS: Final = (drain,)
 
 
 def change(state: Path | None, *, is_drained: bool) -> Iterator[str]:
-    """What happens. Raises `GatewayError`."""
+    """Start or undo draining, and yield progress messages. Raises `GatewayError`."""
     from gateway.cluster.cli.storage_requests import ask
     from gateway.cluster.storage.api.agreement import DrainChange, DrainView
     from gateway.terminal.access_audit import written_down
     from gateway.terminal.http_client import usual_state
 
     with written_down(state or usual_state(), "drain", "on" if is_drained else "off"):
-        found = msgspec.json.decode(ask("POST", "/drain", state, DrainChange(is_drained)), type=DrainView)
+        view = msgspec.json.decode(ask("POST", "/drain", state, DrainChange(is_drained)), type=DrainView)
     if not is_drained:
-        yield "programs are served here again"
+        yield "this gateway serves programs again"
         return
-    yield f"programs go on at {', '.join(found.elsewhere) or 'other gateways that they know'}"
+    yield f"redirecting programs to {', '.join(view.elsewhere) or 'the other gateways that they know'}"
     until_s = time.monotonic() + LEAVE_S
-    while found.is_serving:
+    while view.is_serving:
         if time.monotonic() > until_s:
-            raise GatewayError(f"calls are still under way after {LEAVE_S:.0f} s")
+            raise GatewayError(f"calls are still in progress after {LEAVE_S:.0f} s")
         time.sleep(LOOK_S)
-        found = msgspec.json.decode(ask("GET", "/drain", state), type=DrainView)
+        view = msgspec.json.decode(ask("GET", "/drain", state), type=DrainView)
     yield "no program uses this gateway"

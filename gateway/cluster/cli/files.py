@@ -1,4 +1,4 @@
-"""Files of any kind to the store of a cluster, and back: piece by piece."""
+"""Uploads files of any type to a cluster's store and downloads them, in chunks."""
 
 from __future__ import annotations
 
@@ -31,66 +31,70 @@ from gateway.terminal.http_client import SocketConnection, usual_state
 from gateway.terminal.text import echo, write_out
 
 PIECE_BYTES: Final = 1 << 18
-ANSWER_TIMEOUT_S: Final = 3600.0  # the gateway itself ends what makes no progress
+ANSWER_TIMEOUT_S: Final = 3600.0  # long, because the gateway itself aborts stalled transfers
 
 
 def is_file(value: str) -> bool:
-    """Whether a value stands for a file."""
+    """Return whether a value is a file reference."""
     return FileReference.of(value.encode()) is not None
 
 
 def put_file(key: str, file: BinaryIO, content_type: str | None, state: Path | None) -> str:
-    """Set a key to what a file holds: short text as a value, all else as a file. Raises `GatewayError`."""
-    begin = file.read(VALUE_BYTES_MAX + 1)
-    if content_type is None and len(begin) <= VALUE_BYTES_MAX:
+    """Set a key to a file's content.
+
+    Short text is stored as a value, anything else as a file. Raises `GatewayError`.
+    """
+    head = file.read(VALUE_BYTES_MAX + 1)
+    if content_type is None and len(head) <= VALUE_BYTES_MAX:
         try:
-            return put_key(key, begin.decode(), state)
+            return put_key(key, head.decode(), state)
         except UnicodeDecodeError:
-            pass  # not a text
+            pass  # not text, so store it as a file
     by_name = mimetypes.guess_type(file.name)[0] or mimetypes.guess_type(key)[0]
     guessed = content_type or by_name or ANY_TYPE
     with _asked(state) as connection:
-        pieces = _limited(chain([begin], iter(lambda: file.read(PIECE_BYTES), b"")), file.name)
+        chunks = _limited(chain([head], iter(lambda: file.read(PIECE_BYTES), b"")), file.name)
         if file.seekable():
             size = file.seek(0, 2)
-            file.seek(len(begin))
+            file.seek(len(head))
             _check_size(size, file.name)
             fields = {"Content-Type": guessed, "Content-Length": str(size)}
-            connection.request("PUT", FILES + quote(key, safe=""), pieces, fields)
+            connection.request("PUT", FILES + quote(key, safe=""), chunks, fields)
         else:
             fields = {"Content-Type": guessed, "Transfer-Encoding": "chunked"}
-            connection.request("PUT", FILES + quote(key, safe=""), pieces, fields, encode_chunked=True)
+            connection.request("PUT", FILES + quote(key, safe=""), chunks, fields, encode_chunked=True)
         return said(msgspec.json.decode(_answer(connection).read(), type=Applied))
 
 
-def _limited(pieces: Iterator[bytes], name: str) -> Iterator[bytes]:
+def _limited(chunks: Iterator[bytes], name: str) -> Iterator[bytes]:
     size = 0
-    for piece in pieces:
-        size += len(piece)
+    for chunk in chunks:
+        size += len(chunk)
         _check_size(size, name)
-        yield piece
+        yield chunk
 
 
 def _check_size(size: int, name: str) -> None:
     if size > FILE_BYTES_MAX:
-        raise GatewayError(
-            f"{name}: is larger than {FILE_BYTES_MAX // 1_000_000} MB, the most that a key holds"
-        )
+        raise GatewayError(f"{name}: larger than the limit of {FILE_BYTES_MAX // 1_000_000} MB per key")
 
 
 def get_file(key: str, output: Path, state: Path | None) -> str:
-    """Write what a key holds to a file, which is the old or the new one whole. Raises `GatewayError`."""
+    """Write a key's content to a file, replacing it atomically. Raises `GatewayError`."""
     new = output.with_name(output.name + UNFINISHED)
     try:
         with replacing(output, new.open("wb"), sync_directory=False) as file:
             size = _copy(key, file, state)
     except OSError as error:
-        raise GatewayError(f"{output}: cannot be written: {error.strerror or error}") from error
+        raise GatewayError(f"cannot write {output}: {error.strerror or error}") from error
     return f"{output}: {size} bytes"
 
 
 def show_file(key: str, line: str, state: Path | None) -> None:
-    """To standard output; on a terminal only that it is there. Raises `GatewayError`."""
+    """Write a key's file to standard output, or only its reference if that is a terminal.
+
+    Raises `GatewayError`.
+    """
     if sys.stdout.isatty():
         write_out(f"{line}: write it to a file with --output FILE")
     else:
@@ -108,12 +112,12 @@ def _copy(key: str, to: BinaryIO, state: Path | None) -> int:
             digest.update(data)
             size += len(data)
             _check_size(size, key)
-            connection.exchange.restart()  # the time that `to` blocks is not the gateway's
+            connection.exchange.restart()  # time spent writing to `to` does not count towards the timeout
         expected, age_s = response.getheader("ETag", "").strip('"'), int(response.getheader("Age", "0"))
     if response.length or (expected and digest.hexdigest() != expected):
-        raise GatewayError(f"{key}: did not come whole: try again")
+        raise GatewayError(f"{key}: the download is incomplete or corrupted: try again")
     if age_s:
-        echo(f"the store is not reached: this is {age_s} s old", err=True)
+        echo(f"the store is unreachable: this cached copy is {age_s} s old", err=True)
     return size
 
 
@@ -124,10 +128,10 @@ def _asked(state: Path | None) -> Iterator[SocketConnection]:
     try:
         yield connection
     except PermissionError as error:
-        raise GatewayError(f"{path}: belongs to another user: try with sudo") from error
+        raise GatewayError(f"{path}: permission denied, it belongs to another user: try with sudo") from error
     except (ConnectionError, FileNotFoundError, TimeoutError, ResponseTooLarge, HttpError) as error:
         raise NoGateway(
-            f"{path}: no gateway answers ({error}): say where its state is with --state"
+            f"{path}: no gateway responds ({error}): specify its state directory with --state"
         ) from error
     finally:
         connection.close()

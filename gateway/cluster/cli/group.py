@@ -1,4 +1,4 @@
-"""`gateway cluster`: start or join a cluster, change its members, use, save and restore its store."""
+"""`gateway cluster`: create or join a cluster, change its members, and use, back up and restore its store."""
 
 from __future__ import annotations
 
@@ -15,16 +15,22 @@ _DIRECTORY: Final = click.argument("config", type=click.Path(path_type=Path, exi
 _STATE: Final = state_option()
 
 
-@click.group(short_help="Manage and use the store that the gateways of a site share.")
+@click.group(short_help="Manage a site's cluster and its shared store.")
 def cluster() -> None:
-    """Manage and use the store that the gateways of a site share (section `cluster` of the configuration)."""
+    """Manage a site's cluster and its shared store.
+
+    The cluster is configured in the `cluster` section.
+    """
 
 
-@cluster.command(short_help="Start a new cluster: once, on each of its first gateways.")
+@cluster.command(short_help="Initialise a new cluster on this gateway.")
 @_DIRECTORY
 @_STATE
 def init(config: Path, state: Path | None) -> None:
-    """Start the cluster of the configuration in DIR: once, on each of its first gateways, before they run."""
+    """Initialise the cluster that is configured in DIR.
+
+    Run this once on each of the initial gateways, before their first start.
+    """
     from gateway.cluster.embedded.begin import begin
 
     echo(begin(config, state, is_joining=False))
@@ -34,23 +40,24 @@ def init(config: Path, state: Path | None) -> None:
 @_DIRECTORY
 @_STATE
 def join(config: Path, state: Path | None) -> None:
-    """Add this gateway to a running cluster. The `members` of the others must contain it already.
+    """Add this gateway to a running cluster.
 
-    It votes once it has caught up.
+    It must already be in `members` on the other gateways. It votes once it has caught up.
     """
     from gateway.cluster.embedded.begin import begin
 
     echo(begin(config, state, is_joining=True))
 
 
-@cluster.command(short_help="Make a key for a member or a client of a pbft cluster.")
+@cluster.command(short_help="Create a key for a pbft member or client.")
 @click.argument("name")
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
 def key(name: str, file: Path) -> None:
-    """Write a new secret key to FILE, and print its line for `public_file`.
+    """Create a secret key in FILE and print its public line.
 
-    NAME is member-NUMBER, or client-NAME for `gateway cluster ask`. All lines together are the `public_file`,
-    which is the same on each gateway. FILE never leaves the machine on which it was made.
+    NAME is member-NUMBER, or client-NAME for `gateway cluster ask`. The lines of all keys form the
+    `public_file`, which is the same on each gateway. FILE must never leave the machine on which it was
+    created.
     """
     from gateway.cluster.embedded.keys import make_key
 
@@ -63,19 +70,23 @@ def key(name: str, file: Path) -> None:
 @click.argument("name")
 @click.argument("value", required=False)
 def ask(config: Path, secret: Path, name: str, value: str | None) -> None:
-    """Show the value of the key NAME, or set it to VALUE first. Members that lie cannot change the answer.
+    """Show the value of key NAME, or set it to VALUE first.
 
-    DIR is a configuration with the cluster, SECRET the file that `gateway cluster key` made for a client.
+    Several members confirm the result, so members that lie cannot change it. DIR is a configuration with the
+    cluster, and SECRET is the file that `gateway cluster key` created for a client.
     """
     from gateway.cluster.embedded.keys import ask_all
 
     echo(ask_all(config, secret, name, value))
 
 
-@cluster.command(short_help="Show which members take part, and who leads.")
+@cluster.command(short_help="Show the members and the leader.")
 @_STATE
 def status(state: Path | None) -> None:
-    """Show which members take part, who leads, and how many more may fail."""
+    """Show the members and the leader.
+
+    Also shows how many more members may fail.
+    """
     from gateway.cluster.cli.store import show
 
     for line in show(state):
@@ -84,10 +95,12 @@ def status(state: Path | None) -> None:
 
 @cluster.command(short_help="Show the value of a key.")
 @click.argument("key")
-@click.option("--json", "as_json", is_flag=True, help="For programs: a line with an object for each key.")
-@click.option("--output", type=click.Path(path_type=Path, dir_okay=False), help="Write it to this file.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per key.")
+@click.option(
+    "--output", type=click.Path(path_type=Path, dir_okay=False), help="Write the value to this file."
+)
 @_STATE
-def get(key: str, as_json: bool, output: Path | None, state: Path | None) -> None:  # noqa: FBT001 - as click hands it over
+def get(key: str, as_json: bool, output: Path | None, state: Path | None) -> None:  # noqa: FBT001 - by click
     """Show the current value of KEY.
 
     `PREFIX*` shows a line for each key that begins with PREFIX, with the revision of its last change.
@@ -97,8 +110,8 @@ def get(key: str, as_json: bool, output: Path | None, state: Path | None) -> Non
 
     if output is not None:
         echo(get_file(key, output, state))
-    elif not as_json and not key.endswith("*") and is_file(found := get_key(key, state)):
-        show_file(key, found, state)
+    elif not as_json and not key.endswith("*") and is_file(value := get_key(key, state)):
+        show_file(key, value, state)
     elif as_json:
         write_out("\n".join(get_json(key, state)))
     else:
@@ -111,60 +124,75 @@ def get(key: str, as_json: bool, output: Path | None, state: Path | None) -> Non
 @click.option(
     "--file",
     type=click.File("rb"),
-    help="Take the value from this file, or with - from standard input: anything of up to 100 MB.",
+    help="Read the value from this file, or from standard input with -. Any content up to 100 MB.",
 )
-@click.option("--type", "content_type", metavar="TYPE", help="Of the file. Default: as its name says.")
+@click.option(
+    "--type", "content_type", metavar="TYPE", help="Content type of the file. Default: derived from its name."
+)
 @_STATE
 def put(
     key: str, value: str | None, file: BinaryIO | None, content_type: str | None, state: Path | None
 ) -> None:
-    """Set KEY to VALUE, or to what is in a file. When the command ends, a majority has it on disk."""
+    """Set KEY to VALUE or to the content of a file.
+
+    The command returns once a majority has the value on disk.
+    """
     from gateway.cluster.cli.files import put_file
     from gateway.cluster.cli.store import put_key
 
     if (value is None) == (file is None):
         raise click.UsageError(
-            "Missing argument 'VALUE', or --file FILE." if value is None else "VALUE or --file."
+            "Missing argument 'VALUE', or --file FILE."
+            if value is None
+            else "Specify either VALUE or --file, not both."
         )
     echo(put_file(key, file, content_type, state) if file is not None else put_key(key, value or "", state))
 
 
-@cluster.command(short_help="Remove a key.")
+@cluster.command(short_help="Delete a key.")
 @click.argument("key")
 @_STATE
 def delete(key: str, state: Path | None) -> None:
-    """Remove KEY. When the command ends, a majority has removed it."""
+    """Delete KEY.
+
+    The command returns once a majority has deleted it.
+    """
     from gateway.cluster.cli.store import change
 
     echo(change("DELETE", f"/keys/{key}", state))
 
 
-@cluster.command(short_help="Show changes of keys as they happen.")
+@cluster.command(short_help="Show changes to keys as they happen.")
 @click.argument("keys", metavar="[KEY]", default="*")
 @click.option(
     "--from",
     "from_revision",
     type=click.IntRange(min=1),
     metavar="REVISION",
-    help="Start with this revision, if it is still available. Default: with the next change.",
+    help="Start at this revision, if it is still available. Default: the next change.",
 )
-@click.option("--json", "as_json", is_flag=True, help="For programs: a line with an object for each change.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per change.")
 @_STATE
-def watch(keys: str, from_revision: int | None, as_json: bool, state: Path | None) -> None:  # noqa: FBT001 - as click hands it over
-    """Show a line for each change as it happens: revision, key and value. Ends with Ctrl-C.
+# as click hands it over
+def watch(keys: str, from_revision: int | None, as_json: bool, state: Path | None) -> None:  # noqa: FBT001
+    """Show changes to keys as they happen.
 
-    KEY is one key, or `PREFIX*` for all keys that begin with PREFIX. Default: all keys.
+    Prints the revision, key and value of each change until Ctrl-C. KEY is one key, or `PREFIX*` for all keys
+    that begin with PREFIX. Default: all keys.
     """
     from gateway.cluster.cli.watch import watch as watch_keys
 
     raise SystemExit(watch_keys(keys, state, from_revision=from_revision, as_json=as_json))
 
 
-@cluster.command(short_help="Make another member lead.")
+@cluster.command(short_help="Transfer leadership to another member.")
 @click.argument("member", type=click.IntRange(min=1))
 @_STATE
 def transfer(member: int, state: Path | None) -> None:
-    """Make MEMBER lead. Run this on the current leader."""
+    """Transfer leadership to MEMBER.
+
+    Run this on the current leader.
+    """
     from gateway.cluster.cli.store import change
 
     echo(change("PUT", "", state, do="transfer", member=str(member)))
@@ -174,9 +202,10 @@ def transfer(member: int, state: Path | None) -> None:
 @click.argument("member", type=click.IntRange(min=1))
 @_STATE
 def remove(member: int, state: Path | None) -> None:
-    """Remove MEMBER for good: its number is never used again. Run this on the leader.
+    """Remove MEMBER permanently.
 
-    With `algorithm: pbft`, run it on one gateway after the other until enough of them agree.
+    Its number can never be reused. Run this on the leader. With `algorithm: pbft`, run it on each gateway in
+    turn until enough of them agree.
     """
     from gateway.cluster.cli.store import change
 
@@ -190,8 +219,8 @@ def remove(member: int, state: Path | None) -> None:
 def snapshot(file: Path, state: Path | None, *, from_disk: bool) -> None:
     """Save the whole store to FILE.
 
-    If more members are lost than the cluster can survive, stop the remaining ones and save the store of each
-    with --from-disk. `gateway cluster restore` starts a new cluster with the newest file.
+    If more members are lost than the cluster can tolerate, stop the remaining ones and save the store of each
+    with --from-disk. `gateway cluster restore` starts a new cluster from the newest file.
     """
     if from_disk:
         from gateway.cluster.embedded.from_disk import save_from_disk
@@ -204,12 +233,15 @@ def snapshot(file: Path, state: Path | None, *, from_disk: bool) -> None:
     echo(save_snapshot(file, state))
 
 
-@cluster.command(short_help="Start a new cluster with a saved store.")
+@cluster.command(short_help="Start a new cluster from a saved store.")
 @click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
 @_DIRECTORY
 @_STATE
 def restore(file: Path, config: Path, state: Path | None) -> None:
-    """Start the cluster of the configuration in DIR with the store in FILE: on each of its first gateways."""
+    """Start a new cluster from the snapshot in FILE.
+
+    DIR is the configuration. Run this on each of the initial gateways.
+    """
     from gateway.cluster.embedded.begin import begin
 
     echo(begin(config, state, is_joining=False, snapshot=file))

@@ -1,4 +1,4 @@
-"""What the cluster adds to `gateway check`, `gateway plan` and `gateway watch`."""
+"""The cluster's additions to `gateway check`, `gateway plan` and `gateway watch`."""
 
 from __future__ import annotations
 
@@ -15,23 +15,23 @@ if TYPE_CHECKING:
 
 
 class Hooks(CommandHooks):
-    """Each method imports a section's model only if the site has the section."""
+    """The cluster's command hooks. Each method imports a section's model only if the site has the section."""
 
     def remarks(self, site: Site) -> Iterator[str]:
-        """Yield the gateway's part in a cluster."""
+        """Yield a remark on the gateway's role in a cluster."""
         if "cache" in site.sections:
             from gateway.cluster.cache.config import CacheSection
 
             if cache := site.section(CacheSection):
-                yield f"a copy of the store of {cache.cluster}"
+                yield f"a cache of the store of {cache.cluster}"
         if "cluster" in site.sections:
             from gateway.cluster.config import ClusterSection
 
             if cluster := site.section(ClusterSection):
-                yield f"member {cluster.member} of {len(cluster.members)} of a cluster"
+                yield f"cluster member {cluster.member} of {len(cluster.members)}"
 
     def plan_lines(self, compiled: Compiled) -> Iterator[str]:
-        """Yield the failures that the cluster survives, and what is shared with other sites."""
+        """Yield lines on how many failures the cluster tolerates, and on what is shared with other sites."""
         site = compiled.site
         if "cluster" in site.sections:
             from gateway.cluster.config import ClusterSection
@@ -46,7 +46,7 @@ class Hooks(CommandHooks):
                 yield from sites_lines(sites.section, site.site)
 
     def watch_pages(self) -> Mapping[str, PageReader]:
-        """Return the page `cluster`."""
+        """Return the `cluster` page of `gateway watch`."""
         return {"cluster": lambda _, status: cluster_page(status)}
 
     def watch_lines(self, status: Status) -> Iterator[ConnectionLine]:
@@ -65,8 +65,8 @@ class Hooks(CommandHooks):
             title="cluster",
             name=cluster.name,
             is_up=is_up,
-            peer=f"{reached} of {len(cluster.members)} members reached",
-            reason=cluster.reason or "nobody leads",
+            peer=f"{reached} of {len(cluster.members)} members reachable",
+            reason=cluster.reason or "no leader",
             details=details if is_up else "",
             warning="" if cluster.survives else "no member may fail",
         )
@@ -76,21 +76,21 @@ def cluster_page(status: Status) -> Page:
     """Return the members as this gateway sees them, unreachable ones first."""
     cluster = status.cluster
     if cluster is None:
-        return Page(status.gateway, (), (), "this gateway is in no cluster")
+        return Page(status.gateway, (), (), "this gateway is not in a cluster")
     rows = []
     for member in cluster.members:
         is_own = member.number == cluster.member
-        does = (
+        state = (
             "leads"
             if member.number == cluster.leader
             else "follows"
             if member.is_connected
-            else "not reached"
+            else "unreachable"
         )
-        where = f"{member.address}  (this gateway)" if is_own else member.address
+        address = f"{member.address}  (this gateway)" if is_own else member.address
         level = "good" if member.is_connected else "bad"
-        rows.append(Row((str(member.number), does, member.role, where, member.trouble), level))
-    leads = f"member {cluster.leader} leads" if cluster.leader else cluster.reason or "nobody leads"
+        rows.append(Row((str(member.number), state, member.role, address, member.trouble), level))
+    leads = f"member {cluster.leader} leads" if cluster.leader else cluster.reason or "no leader"
     may_fail = f"{cluster.survives} may fail" if cluster.survives else "none may fail"
     head = f"{cluster.name}  {leads}, {may_fail}  {count(cluster.keys)} keys, revision {cluster.revision}"
     rows.sort(key=lambda row: row.level == "good")

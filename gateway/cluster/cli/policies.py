@@ -1,4 +1,6 @@
-"""Asks what the policies between sites decided, and whether data lies as the rules say; words the answers."""
+"""Implements `gateway cluster explain` and `report`: the replication policies' decisions, and compliance with
+the rules.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ from gateway.terminal.text import table
 
 
 class Verdict(msgspec.Struct):
-    """What one policy says."""
+    """The verdict of one policy."""
 
     policy: str
     says: str
@@ -25,7 +27,7 @@ class Verdict(msgspec.Struct):
 
 
 class Decision(msgspec.Struct):
-    """What all of them say."""
+    """The combined decision of all policies."""
 
     goes: bool
     is_due: bool
@@ -33,7 +35,7 @@ class Decision(msgspec.Struct):
 
 
 class SiteAnswer(msgspec.Struct):
-    """For one other site."""
+    """The backlog and the decision for one other site."""
 
     site: str
     backlog: dict[str, Any]
@@ -41,7 +43,7 @@ class SiteAnswer(msgspec.Struct):
 
 
 class Explained(msgspec.Struct):
-    """For all of them."""
+    """The explanation for a key: its rule and the decision for each site."""
 
     rule: str
     sites: list[SiteAnswer]
@@ -49,7 +51,7 @@ class Explained(msgspec.Struct):
 
 
 class RuleReport(msgspec.Struct):
-    """What a site has of one rule."""
+    """One site's key count, size and violations for one rule."""
 
     match: str
     keys: int
@@ -59,7 +61,7 @@ class RuleReport(msgspec.Struct):
 
 
 class SiteReport(msgspec.Struct):
-    """What a site has."""
+    """One site's report on all rules."""
 
     site: str
     revision: int
@@ -67,81 +69,89 @@ class SiteReport(msgspec.Struct):
 
 
 class Report(msgspec.Struct):
-    """Of all sites."""
+    """The reports of all sites. `silent` has the error for each site that did not respond."""
 
     sites: list[SiteReport]
     silent: dict[str, str]
 
 
 def explain(key: str, state: Path | None, *, as_json: bool) -> Iterator[str]:
-    """For each other site what becomes of changes now, and why. Raises `GatewayError`."""
-    said = ask("POST", "/explain", state, key)
+    """Yield, for each other site, whether changes to a key are sent now, and why. Raises `GatewayError`."""
+    response = ask("POST", "/explain", state, key)
     if as_json:
-        yield said.decode()
+        yield response.decode()
         return
-    found = msgspec.json.decode(said, type=Explained)
-    yield f"{key}: rule {found.rule}"
-    yield from ("; ".join(filter(None, [one.says, _figures(one)])) for one in found.lead)
-    for one in found.sites:
+    explanation = msgspec.json.decode(response, type=Explained)
+    yield f"{key}: rule {explanation.rule}"
+    yield from ("; ".join(filter(None, [verdict.says, _figures(verdict)])) for verdict in explanation.lead)
+    for site in explanation.sites:
         yield ""
-        yield f"{one.site}: {_becomes(one)}"
-        rows = [(f"  {verdict.policy}", verdict.says, _figures(verdict)) for verdict in one.decision.verdicts]
+        yield f"{site.site}: {_becomes(site)}"
+        rows = [
+            (f"  {verdict.policy}", verdict.says, _figures(verdict)) for verdict in site.decision.verdicts
+        ]
         yield from table(rows)
 
 
-def _becomes(one: SiteAnswer) -> str:
-    if not one.decision.goes:
-        return "these keys do not go there"
-    waiting = one.backlog["keys"]
+def _becomes(site: SiteAnswer) -> str:
+    if not site.decision.goes:
+        return "these keys are not replicated there"
+    waiting = site.backlog["keys"]
     if not waiting:
-        return "has all of them"
-    said = "they go now" if one.decision.is_due else "they wait"
-    lacking = f"{waiting} {'key' if waiting == 1 else 'keys'} ({one.backlog['size'] / 1e6:.1f} MB)"
-    return f"lacks {lacking}, for {one.backlog['oldest_s']:.0f} s: {said}"
+        return "up to date"
+    action = "sending now" if site.decision.is_due else "waiting"
+    backlog = f"{waiting} {'key' if waiting == 1 else 'keys'} ({site.backlog['size'] / 1e6:.1f} MB)"
+    return f"missing {backlog} for {site.backlog['oldest_s']:.0f} s: {action}"
 
 
 def _figures(verdict: Verdict) -> str:
     figures = [f"{name.replace('_', ' ')} {value:g}" for name, value in verdict.figures.items()]
     if any(verdict.rivals.values()):
         costs = ", ".join(f"{name} {cost:g}" for name, cost in verdict.rivals.items())
-        figures.append(f"in the last days: {costs} {verdict.unit}".rstrip())
+        figures.append(f"in recent days: {costs} {verdict.unit}".rstrip())
     return "; ".join(figures)
 
 
 def report(state: Path | None, *, as_json: bool) -> tuple[Sequence[str], bool]:
-    """A line for each rule and site; whether all is as the rules say. Raises `GatewayError`."""
-    said = ask("GET", "/report", state)
-    found = msgspec.json.decode(said, type=Report)
-    wrong = sum(rule.violations for site in found.sites for rule in site.rules)
+    """Return the report's lines, and whether all sites verifiably comply with the rules.
+
+    Raises `GatewayError`.
+    """
+    response = ask("GET", "/report", state)
+    site_reports = msgspec.json.decode(response, type=Report)
+    violations = sum(rule.violations for site in site_reports.sites for rule in site.rules)
     compared = verify(verification.VerifyOptions(content=False), state)
-    uneven = list(_uneven_counts(found, compared))
+    uneven = list(_uneven_counts(site_reports, compared))
     is_different = compared.verdict is verification.Verdict.DIFFERENT or bool(uneven)
     has_failed = any(not site.is_outdated for site in compared.unverified)
-    is_proven = not (wrong or found.silent or is_different or has_failed)
+    is_proven = not (violations or site_reports.silent or is_different or has_failed)
     if as_json:
-        fields = {**msgspec.json.decode(said), "comparison": compared}
+        fields = {**msgspec.json.decode(response), "comparison": compared}
         return [msgspec.json.encode(fields).decode()], is_proven
     rows = [("RULE", "SITE", "KEYS", "SIZE", "AGAINST THE RULE")]
     rows += [
         (rule.match, site.site, str(rule.keys), f"{rule.size / 1e6:.1f} MB", str(rule.violations))
-        for site in found.sites
+        for site in site_reports.sites
         for rule in site.rules
     ]
     lines = list(table(rows))
-    for site in found.sites:
-        lines += [_violation(site.site, one) for rule in site.rules for one in rule.examples]
-    lines += [f"! {site}, where nothing is proven: {why}" for site, why in found.silent.items()]
+    for site in site_reports.sites:
+        lines += [_violation(site.site, example) for rule in site.rules for example in rule.examples]
+    lines += [f"! {site} could not be checked: {reason}" for site, reason in site_reports.silent.items()]
     lines += uneven
     lines += [
-        f"! the keys of {site.site} are not compared: {site.reason}"
+        f"! the keys of {site.site} were not compared: {site.reason}"
         for site in compared.unverified
-        if site.site not in found.silent
+        if site.site not in site_reports.silent
     ]
     agreement = summary(compared, compared="keys and values")
     if compared.verdict is verification.Verdict.SAME:
-        lines += [agreement, "all data lies as the rules say" if is_proven else f"{wrong} against the rules"]
+        lines += [
+            agreement,
+            "all data is stored according to the rules" if is_proven else f"rule violations: {violations}",
+        ]
     else:
-        lines += [f"{wrong} against the rules", f"{agreement}: see `gateway cluster verify`"]
+        lines += [f"rule violations: {violations}", f"{agreement}: see `gateway cluster verify`"]
     return lines, is_proven
 
 
@@ -156,5 +166,5 @@ def _uneven_counts(report: Report, compared: verification.Verification) -> Itera
                 yield f"! {rule.match}: the sites have different numbers of keys: {numbers}"
 
 
-def _violation(site: str, one: Mapping[str, str]) -> str:
-    return f"! {one['key']} at {site}: found {one['found']}, expected {one['expected']}"
+def _violation(site: str, example: Mapping[str, str]) -> str:
+    return f"! {example['key']} at {site}: found {example['found']}, expected {example['expected']}"

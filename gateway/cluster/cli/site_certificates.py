@@ -81,16 +81,18 @@ def _check_name(site: str) -> None:
 
 
 def _check_files(directory: Path, sites: Sequence[str], *, renew: bool) -> None:
-    """Refuse, before anything is written, what would replace an identity or split the sites between CAs."""
+    """Raise `GatewayError` before anything is written if an identity would be replaced or sites would get
+    different CAs.
+    """
     for stem in (CA, *sites):
         certificate, key = directory / f"{stem}.pem", directory / f"{stem}.key"
         if certificate.exists() and not key.exists():
-            raise GatewayError(f"{key}: is missing, but {certificate.name} exists: put the key back")
+            raise GatewayError(f"{key} is missing, but {certificate.name} exists: restore the key")
         if renew and not certificate.exists():
-            raise GatewayError(f"{certificate}: does not exist, so there is nothing to renew")
+            raise GatewayError(f"{certificate} does not exist, so there is nothing to renew")
     issued = _issued(directory)
     if issued and not (directory / f"{CA}.pem").exists():
-        raise GatewayError(f"{directory / CA}.pem: is missing, but {issued[0]}.pem exists: put the CA back")
+        raise GatewayError(f"{directory / CA}.pem is missing, but {issued[0]}.pem exists: restore the CA")
 
 
 def _issued(directory: Path) -> list[str]:

@@ -1,4 +1,4 @@
-"""The part of `gateway cluster` that is about other sites."""
+"""The `gateway cluster` commands for replication between sites."""
 
 from __future__ import annotations
 
@@ -13,10 +13,13 @@ from gateway.terminal.text import echo, write_out
 _STATE: Final = state_option()
 
 
-@click.command(short_help="Show other sites, and how their lines are.")
+@click.command(short_help="Show the other sites and their network links.")
 @_STATE
 def sites(state: Path | None) -> None:
-    """Show which other sites are reached, over which line, and how quick it is."""
+    """Show the other sites and their network links.
+
+    Lists which sites are reachable, over which link, and at what speed.
+    """
     from gateway.cluster.cli.storage_requests import show
 
     for line in show(state):
@@ -28,23 +31,24 @@ def sites(state: Path | None) -> None:
 @JSON_OPTION
 @_STATE
 def explain(key: str, state: Path | None, *, as_json: bool) -> None:
-    """Show what was decided for KEY, or for the keys PREFIX*, for each other site.
+    """Show the replication decision for KEY at each site.
 
-    With it come the measured figures, and what fixed choices would have cost in the last days.
+    `PREFIX*` selects all keys with a prefix. Also shows the measured figures, and what fixed choices would
+    have cost in recent days.
     """
     from gateway.cluster.cli.policies import explain as ask
 
     write_out("\n".join(ask(key, state, as_json=as_json)))
 
 
-@click.command(short_help="Check that all sites store data as the rules say.")
+@click.command(short_help="Check that all sites store data according to the rules.")
 @JSON_OPTION
 @_STATE
 def report(state: Path | None, *, as_json: bool) -> None:
-    """Look through the stores of all sites: where data lies, and for how long, beside what the rules say.
+    """Check the stores of all sites against the rules.
 
-    Exits 1 if something is against a rule, if the sites unexpectedly have different keys, or if a site does
-    not answer.
+    Checks where data is stored and for how long. Exits 1 if a rule is violated, if the sites unexpectedly
+    have different keys, or if a site does not respond.
     """
     from gateway.cluster.cli.policies import report as ask
 
@@ -54,7 +58,7 @@ def report(state: Path | None, *, as_json: bool) -> None:
         raise SystemExit(1)
 
 
-@click.command(short_help="Prove that all sites hold the same keys and content.")
+@click.command(short_help="Verify that all sites have the same keys and content.")
 @click.argument("keys", metavar="[RULE|PREFIX]", default="*")
 @click.option(
     "--repair", is_flag=True, help="Copy missing keys and content. Never deletes or replaces a value."
@@ -62,10 +66,11 @@ def report(state: Path | None, *, as_json: bool) -> None:
 @JSON_OPTION
 @_STATE
 def verify(keys: str, state: Path | None, *, repair: bool, as_json: bool) -> None:
-    """Compare the keys, values and labels of all sites, and read all objects and files at each of them.
+    """Verify that all sites have the same keys and content.
 
-    Lists each difference with its cause. Exits 0 only if all sites answered and agree, apart from `never`
-    labels and from paused or given-up copies.
+    Compares keys, values and labels, and reads all objects and files at each site. Lists each difference with
+    its cause. Exits 0 only if all sites responded and agree, apart from `never` labels and paused or evicted
+    copies.
     """
     import msgspec
 
@@ -91,16 +96,17 @@ def verify(keys: str, state: Path | None, *, repair: bool, as_json: bool) -> Non
     type=click.Path(path_type=Path, file_okay=False),
     required=True,
     metavar="DIR",
-    help="The folder of the CA and the certificates.",
+    help="The directory for the CA and the certificates.",
 )
 @click.option(
     "--renew", is_flag=True, help="Replace the certificates of these sites. Their keys stay the same."
 )
 @click.option("--days", type=click.IntRange(1, 10_000), default=1825, show_default=True, help="Validity.")
 def certificates(directory: Path, names: tuple[str, ...], days: int, *, renew: bool) -> None:
-    """Create a key and a certificate for each SITE in DIR, and print the YAML that uses them.
+    """Create a key and a certificate for each SITE in DIR.
 
-    The first call also creates the CA. Use the same DIR to add a site later. No key is ever overwritten.
+    Also prints the YAML that uses them. The first call creates the CA. Use the same DIR to add a site later.
+    No key is ever overwritten.
     """
     from gateway.cluster.cli.site_certificates import issue
 

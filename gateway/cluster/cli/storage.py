@@ -1,4 +1,4 @@
-"""`gateway storage`: programs use the site's store over gRPC, served by a process of its own."""
+"""`gateway storage`: a separate process that serves the site's store to programs over gRPC."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ _BLOCK_BYTES = 8 << 20  # several chunks of an object
 @click.command(short_help="Serve the site's store to programs.")
 @state_option()
 def storage(state: Path | None) -> None:
-    """Serve the store of the gateway that runs on this machine to programs, over gRPC.
+    """Serve the site's store to programs over gRPC.
 
-    `storage: {listen: …}` in the gateway's configuration says where.
+    It uses the gateway that runs on this machine. `storage: {listen: …}` in that gateway's configuration sets
+    the address.
     """
     if advice := what_to_install("grpc"):
         raise GatewayError(advice)

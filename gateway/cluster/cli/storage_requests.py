@@ -17,49 +17,56 @@ if TYPE_CHECKING:
     from gateway.api.management.wire import SiteState
 
 TIMEOUT_S: Final = 45.0  # longer than the gateway waits for the service, so that its error is shown
-_NOT_SERVED: Final = 405  # what a gateway says to a change of something that it does not have
+# the status that a gateway returns for a change to a resource that it does not serve
+_NOT_SERVED: Final = 405
 PATH: Final = "/sites"
-_NO_SECTION: Final = "this gateway knows no other sites: there is no section `sites` in its configuration"
+_NO_SECTION: Final = "this gateway has no other sites: its configuration has no `sites` section"
 
 
 def ask_storage(method: str, path: str, state: Path | None, body: object = None, *, missing: str) -> bytes:
-    """What it says. `path`: behind /v1. `missing`: what people are told where the gateway has no such thing.
+    """Send a request to the gateway and return the response body. `path` is relative to /v1.
 
-    Raises `GatewayError`.
+    Raises `GatewayError`, with the message `missing` if the gateway does not serve the path.
     """
     fields = {"by": who(), **({} if body is None else {"body": msgspec.json.encode(body).decode()})}
     try:
         return call(method, f"/v1{path}", state, fields, timeout_s=TIMEOUT_S)
-    except Refused as refused:
-        if refused.code == _NOT_SERVED or str(refused).startswith("nothing at "):
+    except Refused as error:
+        if error.code == _NOT_SERVED or str(error).startswith("nothing at "):
             raise GatewayError(missing) from None
         raise
 
 
 def ask(method: str, path: str, state: Path | None, body: object = None) -> bytes:
-    """What the member says that speaks for the site. `path`: behind /v1/sites. Raises `GatewayError`."""
+    """Send a request to the site agent and return the response body.
+
+    `path` is relative to /v1/sites. Raises `GatewayError`.
+    """
     return ask_storage(method, f"{PATH}{path}", state, body, missing=_NO_SECTION)
 
 
 def show(state: Path | None) -> Iterator[str]:
-    """This site, and a line for each other one."""
+    """Yield the status of this site, and a line for each other site."""
     from gateway.api.management.wire import SitesState
     from gateway.config.values import duration_text
     from gateway.core.clock import NS_PER_S
 
-    found = msgspec.json.decode(ask("GET", "", state), type=SitesState)
-    if not found.own:
+    view = msgspec.json.decode(ask("GET", "", state), type=SitesState)
+    if not view.own:
         raise GatewayError(_NO_SECTION)
-    yield f"{found.own}: {f'member {found.speaker} speaks' if found.speaker else 'nobody speaks'} for it"
+    yield f"{view.own}: represented by {f'member {view.speaker}' if view.speaker else 'no member'}"
     yield ""
-    yield from table([("site", "line", "round trip", "speed", "state"), *map(_row, found.others)])
-    for site in found.others:
+    yield from table([("site", "line", "round trip", "speed", "state"), *map(_row, view.others)])
+    for site in view.others:
         for lag in site.lags:
             since = duration_text(int(lag.oldest_s) * NS_PER_S)
             paused = ": paused by a policy" if lag.is_paused else ""
-            yield f"{site.name} lacks {lag.keys} changed keys of {lag.match}, the oldest for {since}{paused}"
-    for trouble in found.troubles:
-        yield f"! {trouble}"
+            yield (
+                f"{site.name} is missing {lag.keys} changed keys of {lag.match}, the oldest "
+                f"for {since}{paused}"
+            )
+    for warning in view.troubles:
+        yield f"! {warning}"
 
 
 def _row(site: SiteState) -> tuple[str, ...]:
@@ -68,7 +75,7 @@ def _row(site: SiteState) -> tuple[str, ...]:
 
     since = duration_text(int(site.since_s) * NS_PER_S)
     if not site.is_reached:
-        return site.name, "", "", "", f"not reached for {since}: {site.trouble}"
+        return site.name, "", "", "", f"unreachable for {since}: {site.trouble}"
     trip = f"{site.round_trip_s * 1000:.0f} ms" if site.round_trip_s else ""
     speed = f"{site.bytes_per_s / 1000:.0f} kB/s" if site.bytes_per_s else ""
-    return site.name, site.line, trip, speed, f"reached for {since}"
+    return site.name, site.line, trip, speed, f"connected for {since}"

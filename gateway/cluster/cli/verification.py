@@ -24,7 +24,7 @@ from gateway.terminal.http_client import usual_state
 from gateway.terminal.text import table
 
 PATH: Final = "/verify"
-_STATES: Final = {"given_up": "copy given up", "no_rule": "has no such rule", "not_verified": "not verified"}
+_STATES: Final = {"given_up": "copy evicted", "no_rule": "has no such rule", "not_verified": "not verified"}
 
 
 def verify(options: VerifyOptions, state: Path | None) -> Verification:
@@ -35,7 +35,7 @@ def verify(options: VerifyOptions, state: Path | None) -> Verification:
     else:
         response = ask("POST", PATH, state, options)
     result = msgspec.json.decode(response, type=Verification)
-    while result.verdict is Verdict.RUNNING:  # each request waits for some seconds
+    while result.verdict is Verdict.RUNNING:  # each request blocks for a few seconds
         result = msgspec.json.decode(ask("GET", PATH, state, result.id), type=Verification)
     return result
 
@@ -64,7 +64,7 @@ def format_verification(result: Verification) -> Iterator[str]:
     for match in result.elsewhere:
         yield f"{match} is not shared with this site: verify it at one of its sites"
     for site in result.unverified:
-        yield f"! {site.site} is not verifiable: {site.reason}"
+        yield f"! {site.site} cannot be verified: {site.reason}"
     yield summary(result)
 
 
@@ -79,19 +79,19 @@ def summary(result: Verification, *, compared: str = "keys and content") -> str:
         problems += [f"in the rule {match}" for match in dict.fromkeys(lacking)]
         return f"the sites differ {' and '.join(problems)}"
     if result.verdict is Verdict.INCOMPLETE:
-        return f"not proven: {' and '.join(site.site for site in result.unverified)} could not be compared"
+        return f"not verified: {' and '.join(site.site for site in result.unverified)} could not be compared"
     if result.verdict is Verdict.PENDING:
         return f"the sites do not agree yet in {_keys(expected)}"
     if not result.rules:
         return "this site shares no keys"
     exceptions = [_keys(expected)] if expected else []
     if any(copy.state == "given_up" for rule in result.rules for copy in rule.copies):
-        exceptions.append("copies that were given up")
+        exceptions.append("evicted copies")
     if any(copy.private for rule in result.rules for copy in rule.copies) and Cause.NEVER not in expected:
         exceptions.append("keys with a `never` label")
-    apart = f", apart from {' and '.join(exceptions)}" if exceptions else ""
+    exceptions_text = f", apart from {' and '.join(exceptions)}" if exceptions else ""
     repaired = f" ({counted(_repaired(result), 'key')} repaired)" if _repaired(result) else ""
-    return f"all sites hold the same {compared}{apart}{repaired}"
+    return f"all sites hold the same {compared}{exceptions_text}{repaired}"
 
 
 def _row(rule: RuleResult, copy: SiteCopy) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""`gateway cluster watch`: a line for each change, for people or for programs."""
+"""`gateway cluster watch`: prints a line for each change, as text or JSON."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from gateway.terminal.control_client import NoGateway, Refused, call
 from gateway.terminal.text import echo, write_out
 from gateway.terminal.watch import interrupted_by_sigterm
 
-_PAUSE_S: Final = 0.5  # before a gateway that is away is asked again
+_PAUSE_S: Final = 0.5  # delay before retrying an unavailable gateway
 
 
 def watch(pattern: str, state: Path | None, *, from_revision: int | None, as_json: bool) -> int:
-    """Print changes until Ctrl-C or SIGTERM; the exit code. Raises `GatewayError`."""
+    """Print changes until Ctrl-C or SIGTERM, and return the exit code. Raises `GatewayError`."""
     try:
         with interrupted_by_sigterm():
             for change in changes(pattern, state, from_revision=from_revision):
@@ -29,42 +29,42 @@ def watch(pattern: str, state: Path | None, *, from_revision: int | None, as_jso
                 sys.stdout.flush()
     except KeyboardInterrupt:
         pass
-    except BrokenPipeError:  # `| head` has seen enough
+    except BrokenPipeError:  # the reader, such as `head`, closed the pipe
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     return 0
 
 
 def changes(pattern: str, state: Path | None, *, from_revision: int | None) -> Iterator[ChangeView]:
-    """Of a key, or of all that begin with what stands before a `*`; for ever.
+    """Yield the changes to a key, or to all keys with the prefix before a `*`, indefinitely.
 
-    A gateway that is away is waited for once it answered, and asked for what came after the last answer.
-    Raises `GatewayError` where it never did, and where it no longer keeps what is next.
+    After the first response, an unavailable gateway is retried from the last revision. Raises `GatewayError`
+    if the gateway never responded, or no longer has the next revision.
     """
     prefix = pattern.removesuffix("*")
-    asked = {"key" if prefix == pattern else "prefix": prefix}
+    query = {"key" if prefix == pattern else "prefix": prefix}
     after = None if from_revision is None else from_revision - 1
-    is_heard = is_away = False
+    has_responded = is_unavailable = False
     while True:
         try:
-            fields = asked if after is None else {**asked, "after": str(after)}
-            found = msgspec.json.decode(call("GET", CHANGES, state, fields), type=ChangesView)
+            fields = query if after is None else {**query, "after": str(after)}
+            response = msgspec.json.decode(call("GET", CHANGES, state, fields), type=ChangesView)
         except (NoGateway, Refused) as error:
-            is_passing = isinstance(error, NoGateway) or error.code >= HTTPStatus.INTERNAL_SERVER_ERROR
-            if not is_heard or not is_passing:
+            is_temporary = isinstance(error, NoGateway) or error.code >= HTTPStatus.INTERNAL_SERVER_ERROR
+            if not has_responded or not is_temporary:
                 raise
-            if not is_away:
-                echo(f"{error}; trying again after revision {after}", err=True)
-            is_away = True
+            if not is_unavailable:
+                echo(f"{error}; retrying after revision {after}", err=True)
+            is_unavailable = True
             time.sleep(_PAUSE_S)
             continue
-        if is_away:
-            echo("the gateway answers again", err=True)
-        is_heard, is_away, after = True, False, found.revision
-        yield from found.changes
+        if is_unavailable:
+            echo("the gateway is responding again", err=True)
+        has_responded, is_unavailable, after = True, False, response.revision
+        yield from response.changes
 
 
 def line(change: ChangeView) -> str:
-    """One, whatever is in it."""
+    """Format a change as a single line, escaping unprintable characters."""
     key = _plain(change.key)
     return f"{change.revision}  {key} " + ("removed" if change.value is None else f"= {_plain(change.value)}")
 

@@ -1,4 +1,4 @@
-"""What a member wants done next, and which writes are still under way: the same for every algorithm."""
+"""Collects a strategy's pending actions and tracks its writes in flight. All algorithms share it."""
 
 from __future__ import annotations
 
@@ -12,9 +12,11 @@ MarkT = TypeVar("MarkT")
 
 
 class Agenda(Generic[MarkT]):
-    """Fill it, `take` it, hear with `persisted` what became durable.
+    """Builds the next `Ready`.
 
-    A mark is the algorithm's own: it goes with a write and comes back once that is durable.
+    Add actions, call `take`, and later call `persisted` to learn which writes are durable.
+
+    A mark is an algorithm-specific value that is attached to a write and returned once the write is durable.
     """
 
     def __init__(self) -> None:
@@ -29,15 +31,15 @@ class Agenda(Generic[MarkT]):
         self._last_id = 0
 
     def say(self, to: NodeId, message: Any) -> None:
-        """Send at once: for what promises nothing."""
+        """Queue a message to be sent immediately. Use this for messages that promise nothing."""
         self._send.append(Envelope(to, message))
 
     def promise(self, to: NodeId, message: Any) -> None:
-        """Send once everything until now is durable."""
+        """Queue a message to be sent once all writes so far are durable."""
         self._send_durable.append(Envelope(to, message))
 
     def is_empty(self) -> bool:
-        """Whether there is nothing to do."""
+        """Return whether there are no pending actions."""
         return not (
             self.records
             or self._send
@@ -49,7 +51,10 @@ class Agenda(Generic[MarkT]):
         )
 
     def take(self, committed: tuple[Record, ...], mark: MarkT) -> Ready:
-        """All of it, with entries to apply. `mark`: for `persisted`, where something is written."""
+        """Return all pending actions as a `Ready` with the entries to apply.
+
+        If it has writes, `persisted` later yields `mark`.
+        """
         self._last_id += 1
         if self.records or self.snapshot is not None:
             self._writes.append((self._last_id, mark))
@@ -65,12 +70,12 @@ class Agenda(Generic[MarkT]):
             events=tuple(self.events),
         )
         self.snapshot = None
-        for told in (self.records, self._send, self._send_durable, self.reads, self.loads, self.events):
-            told.clear()
+        for pending in (self.records, self._send, self._send_durable, self.reads, self.loads, self.events):
+            pending.clear()
         return ready
 
     def persisted(self, ready_id: int) -> Iterator[MarkT]:
-        """The marks of everything that is durable now and was not before, in order."""
+        """Yield the marks of the writes up to `ready_id`, which are now durable, in order."""
         while self._writes and self._writes[0][0] <= ready_id:
             yield self._writes.popleft()[1]
 

@@ -1,4 +1,4 @@
-"""Which members take part, as the log says."""
+"""Tracks the cluster's membership as recorded in the log."""
 
 from __future__ import annotations
 
@@ -15,17 +15,20 @@ _MEMBERS: Final = msgspec.msgpack.Decoder(Members)
 
 
 def encode_members(members: Members) -> bytes:
-    """The data of MEMBERS and BASE records."""
+    """Encode a membership as the data of a MEMBERS or BASE record."""
     return msgspec.msgpack.encode(members)
 
 
 def decode_members(data: bytes) -> Members:
-    """The other way."""
+    """Decode the data of a MEMBERS or BASE record."""
     return _MEMBERS.decode(data)
 
 
 def has_invalid_entries(entries: tuple[Record, ...]) -> bool:
-    """Return whether an entry has an unknown kind or unreadable members. It must never reach the log."""
+    """Return whether any entry has an unknown kind or undecodable members.
+
+    Such an entry must never reach the log.
+    """
     try:
         for entry in entries:
             if entry.kind not in _OTHER_ENTRY_KINDS:
@@ -38,37 +41,42 @@ def has_invalid_entries(entries: tuple[Record, ...]) -> bool:
 
 
 class Membership:
-    """Which members hold at which entry: a change holds from where it stands in the log, decided or not."""
+    """The membership at each log index.
+
+    A change takes effect at its index, whether or not it is committed.
+    """
 
     def __init__(self, members: Members, index: int = 0) -> None:
-        self.now = members  # the newest, decided or not
+        self.now = members  # the newest membership, committed or not
         self._known: list[tuple[int, Members]] = [(index, members)]
 
     @property
     def changed_at(self) -> int:
-        """The entry that made them so."""
+        """The index of the newest membership change."""
         return self._known[-1][0]
 
     def before(self, committed: int) -> Members:
-        """Those that hold again if the newest change, not decided yet, is written over."""
+        """Return the membership that would apply if the newest change, if still uncommitted, were
+        overwritten.
+        """
         return self._known[-2 if self.changed_at > committed and len(self._known) > 1 else -1][1]
 
     def at(self, index: int) -> Members:
-        """Those that the entry `index` and the ones before it say."""
+        """Return the membership in effect at the entry `index`."""
         return next(members for start, members in reversed(self._known) if start <= index)
 
     def add(self, index: int, members: Members) -> None:
-        """An entry changes them."""
+        """Record a membership change at `index`."""
         self._known.append((index, members))
         self.now = members
 
     def truncate(self, index: int) -> None:
-        """Entries from `index` on are void, and so are their changes."""
+        """Undo the changes in the entries from `index` onwards."""
         while len(self._known) > 1 and self._known[-1][0] >= index:
             self._known.pop()
         self.now = self._known[-1][1]
 
     def begin_at(self, index: int, members: Members) -> None:
-        """A snapshot tells those of `index`; changes after it stay."""
-        self._known = [(index, members), *(known for known in self._known if known[0] > index)]
+        """Set the membership at `index` from a snapshot, keeping later changes."""
+        self._known = [(index, members), *(change for change in self._known if change[0] > index)]
         self.now = self._known[-1][1]

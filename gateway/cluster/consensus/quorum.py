@@ -1,4 +1,6 @@
-"""Who is enough: majorities of voters, of both sets while members change (Raft, section 6)."""
+"""Quorum calculations: a majority of the voters, and of both voter sets during a membership change (Raft,
+section 6).
+"""
 
 from __future__ import annotations
 
@@ -10,17 +12,19 @@ from gateway.cluster.consensus.strategy import Members, NodeId
 
 
 def all_voters(members: Members) -> frozenset[NodeId]:
-    """Whoever has a say: those of the new and of the old set."""
+    """Return the voters of both the new and the old membership."""
     return frozenset(members.voters) | frozenset(members.outgoing)
 
 
 def everybody(members: Members) -> frozenset[NodeId]:
-    """Whoever gets entries."""
+    """Return all members that receive entries: voters and learners."""
     return all_voters(members) | frozenset(members.learners)
 
 
 def is_quorum(members: Members, agreed: Collection[NodeId]) -> bool:
-    """Whether these are a majority of the voters, and of those before where a change is under way."""
+    """Return whether `agreed` has a majority of the voters, and also of the old voters during a membership
+    change.
+    """
     return all(
         sum(node in agreed for node in voters) > len(voters) // 2
         for voters in (members.voters, members.outgoing)
@@ -28,14 +32,14 @@ def is_quorum(members: Members, agreed: Collection[NodeId]) -> bool:
     )
 
 
-def is_lost(members: Members, refused: Collection[NodeId]) -> bool:
-    """Whether so many said no that the others cannot be a quorum."""
-    return not is_quorum(members, all_voters(members) - set(refused))
+def is_lost(members: Members, rejected: Collection[NodeId]) -> bool:
+    """Return whether so many voters have rejected that the others cannot form a quorum."""
+    return not is_quorum(members, all_voters(members) - set(rejected))
 
 
 def reached(members: Members, value_of: Callable[[NodeId], int]) -> int:
-    """The highest value that a quorum has reached."""
-    if not members.outgoing:  # nearly always, and asked for every entry
+    """Return the highest value that a quorum has reached."""
+    if not members.outgoing:  # fast path, because this runs for every entry
         return _median(map(value_of, members.voters))
     return min(_median(map(value_of, voters)) for voters in (members.voters, members.outgoing))
 
@@ -46,30 +50,30 @@ def _median(values: Iterable[int]) -> int:
 
 
 def problem_of(members: Members) -> str:
-    """What is wrong with a wanted set of members; empty where nothing is."""
+    """Return why a requested membership is invalid, or an empty string."""
     voters = set(members.voters)
     if not voters:
         return "no voters, expected at least one"
     if min(voters | set(members.learners)) <= 0:
-        return "a member that is no number above 0"
+        return "a member number that is not above 0"
     if len(voters) < len(members.voters):
-        return "a voter twice"
-    if both := voters & set(members.learners):
-        return f"{min(both)} as voter and as learner"
+        return "a duplicate voter"
+    if overlap := voters & set(members.learners):
+        return f"member {min(overlap)} as both voter and learner"
     if not set(members.witnesses) <= voters:
-        return "a witness that is no voter"
+        return "a witness that is not a voter"
     if voters == set(members.witnesses):
-        return "witnesses only, expected a voter that keeps data"
+        return "only witnesses, expected a voter that stores data"
     return ""
 
 
-def transition(wanted: Members, now: Members) -> Members:
-    """What holds first on the way to `wanted`: both sets of voters, where they differ."""
-    if set(wanted.voters) == set(now.voters):
-        return wanted
-    return msgspec.structs.replace(wanted, outgoing=now.voters)
+def transition(target: Members, now: Members) -> Members:
+    """Return the first membership on the way to `target`: the joint membership if the voters differ."""
+    if set(target.voters) == set(now.voters):
+        return target
+    return msgspec.structs.replace(target, outgoing=now.voters)
 
 
 def settled(members: Members) -> Members | None:
-    """What follows once such a transition is decided; None where there is none."""
+    """Return the final membership that follows a committed joint membership, or None if it is not joint."""
     return msgspec.structs.replace(members, outgoing=()) if members.outgoing else None

@@ -1,4 +1,6 @@
-"""A log without gaps as one member has it: what is in it, durable, decided and handed out to be applied."""
+"""One member's gapless log, which tracks the entries that are durable, committed and handed out to be
+applied.
+"""
 
 from __future__ import annotations
 
@@ -15,21 +17,23 @@ from gateway.core.errors import InvariantError
 
 
 class RecoveredLog:
-    """What is found of such a log at a start: the records, oldest first, then the newest snapshot."""
+    """The log as recovered at startup. Add the records oldest first, then the newest snapshot."""
 
     def __init__(self, members: Members, *, memory_bytes_max: int) -> None:
-        """`members`: of a new cluster, those it begins with."""
+        """`members` is the initial membership of a new cluster."""
         self.membership = Membership(members)
         self.view = LogView()
-        self.is_void = False  # whether the log must say anew where it begins, before anything else
+        # whether the snapshot superseded the log, so that a BASE record must be written first
+        self.is_void = False
         self._memory_bytes_max: Final = memory_bytes_max
         self._is_begun = False
 
     def add(self, record: Record) -> None:
-        """One more. Raises `InvariantError` for one that cannot follow."""
+        """Replay one record. Raises `InvariantError` if it cannot follow the previous ones."""
         kind, index = record.kind, record.index
         if kind <= ENTRY_KIND_MAX:
-            if not self._is_begun:  # the log was cut off in front: a snapshot tells more, see `settle`
+            # the start of the log was compacted; `settle` completes it from a snapshot
+            if not self._is_begun:
                 self._begin(index - 1, 0)
             self.view.append((record,))
             if kind == Kind.MEMBERS:
@@ -45,25 +49,25 @@ class RecoveredLog:
             self._begin(index, record.term)
             self.membership = Membership(decode_members(record.data), index)
         else:
-            raise InvariantError(f"log: a record of kind {kind} at entry {index}, which has no place there")
+            raise InvariantError(f"log: unexpected record of kind {kind} at entry {index}")
 
     def _begin(self, base: int, term: int) -> None:
         self.view = LogView(base=base, base_term=term)
         self._is_begun = True
 
     def settle(self, snapshot: Snapshot) -> None:
-        """What the newest durable snapshot holds need not be known from the log.
+        """Apply the newest durable snapshot, and discard the entries that it covers.
 
-        Raises `InvariantError` where entries between it and the log are missing.
+        Raises `InvariantError` if entries between the snapshot and the log are missing.
         """
         index, view = snapshot.index, self.view
         if view.base > index:
-            raise InvariantError(f"log: begins behind entry {view.base}, the snapshot ends at {index}")
+            raise InvariantError(f"log: begins after entry {view.base}, but the snapshot ends at {index}")
         if view.base == index and (view.term_of(index + 1) or 0) >= snapshot.term:
-            view.know_base(snapshot.term)  # the segment that told it may be deleted
+            view.know_base(snapshot.term)  # the segment with that entry may have been deleted
         elif view.term_of(index) == snapshot.term:
             view.compact(index)
-        else:  # everything in the log is older than the snapshot, or void
+        else:  # the whole log is older than the snapshot or conflicts with it
             self.view = LogView(base=index, base_term=snapshot.term)
             self.membership = Membership(snapshot.members, index)
             self.is_void = True
@@ -72,19 +76,19 @@ class RecoveredLog:
 
 
 class Mark(msgspec.Struct):
-    """Of one write: the last entry that is durable with it, and what the algorithm adds."""
+    """Describes one write: the last entry that it makes durable, and an algorithm-specific state."""
 
     last: int
     state: int = 0
 
 
 class ReplicatedLog:
-    """`durable` never counts an entry that was written over meanwhile."""
+    """The log of a running member. `durable` never includes an entry that has since been overwritten."""
 
-    def __init__(self, found: RecoveredLog, agenda: Agenda[Mark], *, apply_bytes: int) -> None:
-        """`apply_bytes`: of entries handed out at once."""
-        self.view = view = found.view
-        self.membership = found.membership
+    def __init__(self, recovered: RecoveredLog, agenda: Agenda[Mark], *, apply_bytes: int) -> None:
+        """`apply_bytes` limits the size of the entries handed out at once."""
+        self.view = view = recovered.view
+        self.membership = recovered.membership
         self.committed = view.base
         self.handed = view.base
         self.applied = view.base
@@ -93,16 +97,16 @@ class ReplicatedLog:
         self._apply_bytes: Final = apply_bytes
         self._fetched: tuple[Record, ...] = ()
         self._is_fetching = False
-        if found.is_void:
+        if recovered.is_void:
             agenda.records.append(Record(Kind.BASE, view.base, view.last_term, encode_members(self.members)))
 
     @property
     def members(self) -> Members:
-        """The newest in the log, decided or not."""
+        """The newest membership in the log, committed or not."""
         return self.membership.now
 
     def append(self, entries: Iterable[Record]) -> None:
-        """Put entries behind the last."""
+        """Append entries, and queue them for writing."""
         entries = tuple(entries)
         self.view.append(entries)
         self._agenda.records += entries
@@ -111,9 +115,11 @@ class ReplicatedLog:
                 self.membership.add(entry.index, decode_members(entry.data))
 
     def truncate(self, index: int) -> None:
-        """Entries from `index` on are void, and so is what was being written of them."""
+        """Remove the entries from `index` onwards, so that writes in flight no longer count for them."""
         if index <= self.committed:
-            raise InvariantError(f"entry {index} is decided (up to {self.committed}), and would be changed")
+            raise InvariantError(
+                f"cannot truncate entry {index}: entries up to {self.committed} are committed"
+            )
         self._agenda.records.append(Record(Kind.TRUNCATE, index, 0))
         self.view.truncate(index)
         self.membership.truncate(index)
@@ -125,18 +131,18 @@ class ReplicatedLog:
             mark.last = min(mark.last, index - 1)
 
     def take(self, entries: Sequence[Record]) -> None:
-        """Entries that another member has: only where they differ is anything removed."""
-        for place, entry in enumerate(entries):
-            known = self.view.term_of(entry.index)
-            if known == entry.term:
+        """Merge entries from another member. Local entries are removed only where they conflict."""
+        for position, entry in enumerate(entries):
+            local_term = self.view.term_of(entry.index)
+            if local_term == entry.term:
                 continue
-            if known is not None:
+            if local_term is not None:
                 self.truncate(entry.index)
-            self.append(entries[place:])
+            self.append(entries[position:])
             return
 
     def replace(self, snapshot: Snapshot) -> None:
-        """Begin again behind a snapshot."""
+        """Replace the log with an empty one that starts after a snapshot."""
         self._forget_from(1)
         self._agenda.records.append(
             Record(Kind.BASE, snapshot.index, snapshot.term, encode_members(snapshot.members))
@@ -148,30 +154,30 @@ class ReplicatedLog:
         self.committed = self.handed = self.applied = snapshot.index
 
     def persisted(self, mark: Mark) -> None:
-        """A write is durable."""
+        """Record that a write is durable."""
         self.durable = max(self.durable, mark.last)
 
     def take_committed(self) -> tuple[Record, ...]:
-        """Entries to be applied: decided, and durable here."""
+        """Return the next entries to apply, which are committed and locally durable."""
         upto = min(self.committed, self.durable)
         if self.handed >= upto or self._is_fetching:
             return ()
-        found: Sequence[Record] | None = self._fetched
-        if not found:
-            found = self.view.read(self.handed + 1, upto, self._apply_bytes)
-        if found is None:  # since a start: only the end of the log was kept in memory
+        entries: Sequence[Record] | None = self._fetched
+        if not entries:
+            entries = self.view.read(self.handed + 1, upto, self._apply_bytes)
+        if entries is None:  # after a restart, only the tail of the log is in memory
             self._is_fetching = True
             self._agenda.loads.append(Load(self.handed + 1, upto, NOBODY))
             return ()
         self._fetched = ()
-        self.handed = found[-1].index
-        return tuple(found)
+        self.handed = entries[-1].index
+        return tuple(entries)
 
     def fetched(self, load: Load, entries: Sequence[Record]) -> None:
-        """Entries to be applied came back from the log."""
+        """Accept entries to apply that were loaded from disk."""
         self._is_fetching = False
-        if load.first != self.handed + 1:  # a snapshot was faster
+        if load.first != self.handed + 1:  # a snapshot was installed in the meantime
             return
         if not entries:
-            raise InvariantError(f"entry {load.first} is in no snapshot, and the log has it no more")
+            raise InvariantError(f"entry {load.first} is neither in a snapshot nor in the log")
         self._fetched = tuple(entries)

@@ -1,4 +1,4 @@
-"""Numbers that look random and follow from a seed (SplitMix64), for time-outs that must differ."""
+"""A seeded pseudo-random number generator (SplitMix64) for randomised timeouts."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ _MASK: Final = (1 << 64) - 1
 
 
 class SplitMix64:
-    """The same seed gives the same numbers."""
+    """A deterministic generator: the same seed gives the same numbers."""
 
     def __init__(self, seed: int) -> None:
         self._state = seed & _MASK
 
     def below(self, limit: int) -> int:
-        """0 to limit - 1; good enough for time-outs, not for secrets."""
+        """Return a number from 0 to `limit` - 1. It is suitable for timeouts, not for secrets."""
         self._state = (self._state + 0x9E3779B97F4A7C15) & _MASK
         mixed = self._state
         mixed = ((mixed ^ (mixed >> 30)) * 0xBF58476D1CE4E5B9) & _MASK

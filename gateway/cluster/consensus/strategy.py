@@ -1,9 +1,9 @@
-"""What every consensus algorithm here is from outside: messages and time in, a `Ready` out.
+"""The interface of all consensus algorithms: messages and time in, a `Ready` out.
 
-An algorithm never does anything. It says in a `Ready` what must become durable, what may be sent at once,
-what only once that is durable, and what is decided. Whoever carries that out (`gateway.cluster`, or a
-simulator) cannot get the order wrong: what promises something stands in `send_durable`, and what was
-decided is handed out only once it is durable here.
+An algorithm has no side effects. Its `Ready` specifies what to persist, which messages to send immediately,
+which only after persisting, and what is committed. The caller (`gateway.cluster` or a simulator) cannot get
+the order wrong: messages that promise something are in `send_durable`, and committed entries are handed out
+only once they are locally durable.
 """
 
 from __future__ import annotations
@@ -15,37 +15,36 @@ from typing import Any, Final, Protocol, TypeAlias, runtime_checkable
 import msgspec
 
 NodeId: TypeAlias = int
-"""A member, above 0. One that lost what it had on disk comes back under a new one."""
+"""A member's number, above 0. A member that lost its data on disk rejoins under a new number."""
 
 NOBODY: Final = 0
 
 
 class Kind(enum.IntEnum):
-    """What a record is. Those below 16 are entries.
+    """The kind of a log record. Kinds below 16 are entries.
 
-    An algorithm decides their order, a machine applies them.
+    The algorithm decides the order of entries, and the state machine applies them.
     """
 
-    COMMAND = 0  # data: the state machine's
-    NOTHING = 1  # says that everything before it is decided
+    COMMAND = 0  # data: a command for the state machine
+    NOTHING = 1  # a no-op; committing it commits everything before it
     MEMBERS = 2  # data: `Members`
-    BATCH = 3  # data: commands of several clients, where members do not trust each other (`pbft.messages`)
-    STATE = 16  # what a member promised: term, and in data what the algorithm needs with it
-    TRUNCATE = 17  # entries from `index` on are void
-    BASE = 18  # what follows begins behind entry `index`; data: the `Members` that hold there
-    STAGE = 19  # an entry that is in the log already has come further; data: the algorithm's
-    VIEW = 20  # how a view began, for members that missed it; data: the algorithm's
+    BATCH = 3  # data: commands of several clients, for PBFT (`pbft.messages`)
+    STATE = 16  # a member's promise: the term, with algorithm-specific state in data
+    TRUNCATE = 17  # entries from `index` onwards are invalid
+    BASE = 18  # the log restarts after entry `index`; data: the `Members` in effect there
+    STAGE = 19  # an entry already in the log has reached a later stage; data is algorithm-specific
+    VIEW = 20  # proof of how a view began, for members that missed it; data is algorithm-specific
 
 
 ENTRY_KIND_MAX: Final = 15
 
 
 class Record(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One line of the durable log. The meaning of `term` is the algorithm's: term, ballot, epoch or view.
+    """One record of the durable log. Depending on the algorithm, `term` is a term, ballot, epoch or view.
 
-    Later records win over earlier ones with the same place, so that an algorithm whose slots are filled in
-    any order (Paxos) or which keeps several stages of one slot (PBFT) writes the same log as one that
-    appends.
+    A later record overrides an earlier one at the same position. So an algorithm that fills slots in any
+    order (Paxos), or keeps several stages of one slot (PBFT), uses the same log as one that appends.
     """
 
     kind: int
@@ -55,22 +54,25 @@ class Record(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True):
-    """Who takes part. `outgoing`: the voters before, while a change is under way; both must agree then."""
+    """A group's membership. During a change, `outgoing` has the previous voters, and both sets must agree."""
 
     voters: tuple[NodeId, ...]
     outgoing: tuple[NodeId, ...] = ()
-    learners: tuple[NodeId, ...] = ()  # get everything, decide nothing
-    witnesses: tuple[NodeId, ...] = ()  # of the voters: vote and acknowledge, and keep no data
-    places: tuple[tuple[NodeId, str], ...] = ()  # where each is reached; nothing here reads it
+    learners: tuple[NodeId, ...] = ()  # receive all entries but do not vote
+    witnesses: tuple[NodeId, ...] = ()  # voters that acknowledge entries but store no data
+    places: tuple[tuple[NodeId, str], ...] = ()  # member addresses; the algorithms do not use them
 
 
 class Snapshot(msgspec.Struct, frozen=True, array_like=True):
-    """What a state machine was after the entry `index`; its bytes are kept elsewhere, under this name."""
+    """The header of a snapshot of the state machine after entry `index`.
+
+    The state itself is stored elsewhere.
+    """
 
     index: int
     term: int
     members: Members
-    data: bytes = b""  # the algorithm's own
+    data: bytes = b""  # algorithm-specific
 
 
 class Envelope(msgspec.Struct, frozen=True):
@@ -81,20 +83,20 @@ class Envelope(msgspec.Struct, frozen=True):
 
 
 class Load(msgspec.Struct, frozen=True):
-    """Entries wanted back from the log.
+    """A request to read entries from the log on disk.
 
-    `entries_loaded(load, …)` answers, with as many as it likes from `first` on.
+    The caller responds with `entries_loaded(load, …)`, passing any number of entries from `first` onwards.
     """
 
     first: int
     upto: int
-    reader: NodeId  # for whom; NOBODY: to be applied here
+    reader: NodeId  # the member that needs them, or NOBODY to apply them locally
 
 
 class Read(msgspec.Struct, frozen=True):
-    """`read_index` is answered.
+    """The result of `read_index`.
 
-    A state that has applied `index` shows everything acknowledged before it was asked.
+    Once the state has applied `index`, it includes everything acknowledged before the read was requested.
     """
 
     id: int
@@ -102,72 +104,77 @@ class Read(msgspec.Struct, frozen=True):
 
 
 class Event:
-    """Something to tell people, or whoever asked."""
+    """The base class of notifications from a strategy to its caller."""
 
 
 class Refused(msgspec.Struct, Event, frozen=True):
-    """A proposal, read or change that was not taken: it did not and will not happen because of this call."""
+    """A proposal, read or membership change was rejected. This call had no effect and never will."""
 
     id: int
     reason: str
-    leader: NodeId  # who to ask, where that is known
+    leader: NodeId  # the member to retry at, if known
 
 
 class Led(msgspec.Struct, Event, frozen=True):
-    """Who leads, from now on, as far as is known here."""
+    """The leader has changed, as far as this member knows."""
 
     leader: NodeId
     term: int
 
 
 class WantsSnapshot(msgspec.Struct, Event, frozen=True):
-    """A member needs a snapshot: what it lacks is no longer in the log. `snapshot_sent` ends it."""
+    """A member needs a snapshot, because the entries that it lacks are compacted.
+
+    Respond with `snapshot_sent`.
+    """
 
     to: NodeId
-    after: int  # it has entries up to here: the snapshot must reach further
+    after: int  # the member has entries up to this index, so the snapshot must be newer
 
 
 class Healed(msgspec.Struct, Event, frozen=True):
-    """A member that had lost a part of its log has all that was ever decided again, and votes again."""
+    """A member that lost part of its log has recovered all committed entries, and votes again."""
 
 
 class Checkpointing(msgspec.Struct, Event, frozen=True):
-    """The state after this `Ready` is to be saved: `ByzantineStrategy.checkpointed` answers."""
+    """A request to save the state after this `Ready`. Respond with `ByzantineStrategy.checkpointed`."""
 
     index: int
 
 
 class Disposable(msgspec.Struct, Event, frozen=True):
-    """Entries up to here may be gone from the log: a quorum has saved the state behind them, and we have."""
+    """Entries up to `upto` may be deleted from the log, because a quorum and this member have saved a later
+    state.
+    """
 
     upto: int
 
 
 class Replied(msgspec.Struct, Event, frozen=True):
-    """A member's signed answer to a client that asked here."""
+    """This member's signed reply to a client that submitted its request here."""
 
     reply: Any
 
 
 class Ready(msgspec.Struct, frozen=True):
-    """What to do next. Make `snapshot`, then `records`, durable, in the order of `id`.
+    """The actions for the caller to execute. Persist `snapshot`, then `records`, in the order of `id`.
 
-    Then say `persisted(id)`.
+    Then call `persisted(id)`.
     """
 
-    id: int  # rises by one
+    id: int  # increases by one with each `Ready`
     records: tuple[Record, ...] = ()
-    snapshot: Snapshot | None = None  # it arrived and replaces what was before
-    send: tuple[Envelope, ...] = ()  # at once
-    send_durable: tuple[Envelope, ...] = ()  # once this and all before is durable
-    committed: tuple[Record, ...] = ()  # entries to apply, in order; each once
+    snapshot: Snapshot | None = None  # a received snapshot that replaces the previous state
+    send: tuple[Envelope, ...] = ()  # send immediately
+    send_durable: tuple[Envelope, ...] = ()  # send once this and all earlier writes are durable
+    committed: tuple[Record, ...] = ()  # entries to apply in order, each exactly once
     reads: tuple[Read, ...] = ()
     loads: tuple[Load, ...] = ()
     events: tuple[Event, ...] = ()
 
 
 class Audit(msgspec.Struct, frozen=True, kw_only=True):
-    """What a member believes, for those who check it."""
+    """A read-only view of a member's state, for status reports and invariant checks."""
 
     id: NodeId
     role: str
@@ -183,89 +190,104 @@ class Audit(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Transfer(msgspec.Struct, frozen=True):
-    """A change of who leads: to `to`, which is a voter that keeps data."""
+    """A request to transfer leadership to `to`, which must be a voter that stores data."""
 
     to: NodeId
 
 
 class Strategy(Protocol):
-    """One member's part in one group. No I/O, no clock, no randomness of its own.
+    """One member's state machine for one group. It has no I/O, clock or randomness of its own.
 
-    Times are monotonic nanoseconds. `id`s are the caller's, to tell answers apart.
+    Times are monotonic nanoseconds. The caller chooses each `id`, to match results to requests.
     """
 
     def step(self, sender: NodeId, message: Any, now_ns: int) -> None:
-        """A message arrived. Never raises for what a peer says."""
+        """Handle a message from a peer. Never raises for any message."""
         ...
 
     def tick(self, now_ns: int) -> None:
-        """Time has passed; to be called at `deadline_ns`, harmless at any other."""
+        """Handle timeouts. Call this at `deadline_ns`; calling it at other times is harmless."""
         ...
 
     def deadline_ns(self) -> int | None:
-        """When `tick` has something to do; None for never."""
+        """Return when `tick` is next due, or None."""
         ...
 
-    def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002 - the field's word
-        """Have a command decided.
+    def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002 - matches the field
+        """Propose a command.
 
-        `Refused` tells where it was not taken; a commit shows it among `committed`.
-
-        One that was taken and whose leader fails may be decided, or not: whoever proposes it again must be
-        able to tell the second from the first (see client sessions in `gateway.cluster`).
+        A `Refused` event reports a rejection; once committed, the command appears in `committed`. If the
+        leader fails, an accepted command may or may not be committed, so a caller that retries must detect
+        duplicates (see client sessions in `gateway.cluster`).
         """
         ...
 
     def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002
-        """Ask from which index on a state shows everything acknowledged until now."""
+        """Request the index from which the state includes everything acknowledged so far.
+
+        The result is a `Read`.
+        """
         ...
 
     def reconfigure(self, change: Members | Transfer, id: int, now_ns: int) -> None:  # noqa: A002
-        """Change who takes part, or who leads."""
+        """Change the membership or transfer leadership."""
         ...
 
     def persisted(self, ready_id: int) -> None:
-        """Everything of this `Ready`, and of all before it, is durable."""
+        """Report that this `Ready` and all earlier ones are durable."""
         ...
 
     def applied(self, upto: int) -> None:
-        """The state machine has applied entries up to here."""
+        """Report that the state machine has applied the entries up to `upto`."""
         ...
 
     def compact(self, upto: int) -> None:
-        """Entries up to here may be gone from the log: a durable snapshot has them."""
+        """Report that a durable snapshot covers the entries up to `upto`, so that they may be deleted."""
         ...
 
     def snapshot_received(self, sender: NodeId, snapshot: Snapshot, term: int, now_ns: int) -> None:
-        """A whole, checked snapshot came from a leader of that term; a `Ready` says whether it is taken."""
+        """Handle a complete, verified snapshot from a leader of `term`.
+
+        A `Ready` shows whether it is installed.
+        """
         ...
 
     def entries_loaded(self, load: Load, entries: Sequence[Record], now_ns: int) -> None:
-        """What a `Load` asked for, from `load.first` on; empty where the log no longer has it."""
+        """Deliver the entries that a `Load` requested, from `load.first` onwards.
+
+        They are empty if the log no longer has them.
+        """
         ...
 
     def carry(self) -> tuple[Record, ...]:
-        """What the log must repeat at the start of a segment, so that those before it can be deleted."""
+        """Return the records that the log must repeat at the start of a segment, so that earlier segments can
+        be deleted.
+        """
         ...
 
     def snapshot_at(self, index: int) -> Snapshot:
-        """What names a snapshot of the state after `index`, which is applied and not compacted."""
+        """Return the header for a snapshot of the state after `index`, which must be applied and not
+        compacted.
+        """
         ...
 
     def snapshot_sent(self, peer: NodeId, *, is_taken: bool) -> None:
-        """What `WantsSnapshot` asked for has ended; `is_taken`: the peer has it, durably."""
+        """Report the end of a transfer that `WantsSnapshot` requested.
+
+        `is_taken` means that the peer stored it durably.
+        """
         ...
 
     def unreachable(self, peer: NodeId) -> None:
-        """What was sent to it lately may be lost."""
+        """Report that recent messages to a peer may have been lost."""
         ...
 
     def ready(self, now_ns: int) -> Ready | None:
-        """What to do now; None for nothing."""
+        """Return the pending actions, or None if there are none."""
         ...
 
     def audit(self) -> Audit:
-        """What this member believes."""
+        """Return a view of this member's current state."""
         ...
 
 
@@ -273,30 +295,33 @@ class Strategy(Protocol):
 class ByzantineStrategy(Strategy, Protocol):
     """A strategy whose members do not trust each other.
 
-    Each has its commands decided itself, nobody forwards them; states are saved at the same entries
-    everywhere, and compared.
+    Each member proposes its own commands instead of forwarding them. All members save their state at the same
+    entries, and compare it.
     """
 
     def want_checkpoint(self) -> None:
-        """Have the state saved soon, on every member: `Checkpointing` tells when."""
+        """Request a checkpoint on every member. A `Checkpointing` event signals when to save the state."""
         ...
 
     def checkpointed(self, index: int, digest: bytes) -> None:
-        """The state after this entry is durable; `digest`: of the whole snapshot."""
+        """Report that the state after entry `index` is durable. `digest` identifies the whole snapshot."""
         ...
 
     def is_vouched(self, index: int, digest: bytes) -> bool:
-        """Whether an honest member must have this snapshot. One that is not must leave no trace."""
+        """Return whether at least one honest member has this snapshot.
+
+        Any other snapshot must be discarded.
+        """
         ...
 
     def want_state(self) -> None:
-        """Whoever gave us a state lied: ask another member for it."""
+        """Request the state from another member, because the previous source lied."""
         ...
 
     def submit(self, request: bytes) -> str:
-        """A request that a client signed, as it travels. Why it is not taken; empty where it is."""
+        """Submit an encoded request that a client signed. Return why it is rejected, or an empty string."""
         ...
 
     def reply(self, client: int, timestamp: int, result: bytes) -> None:
-        """What became of such a request: its client hears it from every member."""
+        """Record the result of a client's request. Every member sends it to the client."""
         ...

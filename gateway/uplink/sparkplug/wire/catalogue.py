@@ -133,9 +133,12 @@ class Catalogue:
         if metric.alias is not None:
             point = self._by_alias.get(metric.alias)
             if point is None or point.device != device:
-                return f"found alias {metric.alias}, expected one of the birth of {device}"
+                return f"found alias {metric.alias}, expected an alias from the DBIRTH of {device}"
             if metric.name is not None and metric.name != self._name_of(point):
-                return f"found alias {metric.alias} of {point.tag} for {metric.name}, expected one metric"
+                return (
+                    f"found alias {metric.alias} of {point.tag} with the name {metric.name}, expected the "
+                    "alias and name of the same metric"
+                )
             return point
         named = self._by_name.get((device, metric.name)) if metric.name is not None else None
         return f"found {shown(metric)}, expected a metric of {device}" if named is None else named
@@ -179,4 +182,4 @@ def shown(metric: Metric) -> str:
     """Format a metric's name or alias for an error message."""
     if metric.name is not None:
         return repr(metric.name)
-    return "a metric without name" if metric.alias is None else f"alias {metric.alias}"
+    return "a metric without a name" if metric.alias is None else f"alias {metric.alias}"

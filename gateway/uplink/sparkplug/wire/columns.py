@@ -182,8 +182,10 @@ class MetricColumns:
         chunks: list[bytes] = []
         add = chunks.append
         columns = batch.columns if batch.columns is not None else range(len(batch.values))
-        levels = qualities if isinstance(qualities, tuple) else repeat(qualities)
-        for column, value, quality, stamp in zip(columns, batch.values, levels, stamps, strict=False):
+        column_qualities = qualities if isinstance(qualities, tuple) else repeat(qualities)
+        for column, value, quality, stamp in zip(
+            columns, batch.values, column_qualities, stamps, strict=False
+        ):
             alias = aliases[column]
             if not alias:
                 continue
@@ -292,10 +294,10 @@ def _stamps(batch: Batch, flag: bytes) -> Iterator[_Stamp]:
     if not isinstance(times, tuple) and not isinstance(clocks, tuple):
         return repeat(_Stamp.at(*_time_of(times, received_ns, clocks), flag))
     sources = times if isinstance(times, tuple) else repeat(times)
-    trusts = clocks if isinstance(clocks, tuple) else repeat(clocks)
+    time_qualities = clocks if isinstance(clocks, tuple) else repeat(clocks)
     return (
-        _Stamp.at(*_time_of(source, received_ns, trust), flag)
-        for source, trust in zip(sources, trusts, strict=False)
+        _Stamp.at(*_time_of(source, received_ns, time_quality), flag)
+        for source, time_quality in zip(sources, time_qualities, strict=False)
     )
 
 

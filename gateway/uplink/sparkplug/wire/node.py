@@ -126,10 +126,10 @@ class EdgeNode:
     def waits_for(self) -> str:
         """A description of what prevents the births, or an empty string."""
         if not self._is_subscribed:
-            return "the broker to take our subscriptions"
+            return "the broker to acknowledge the subscriptions"
         if self.primary_host is None or (self._host is not None and self._host.online):
             return ""
-        state = "is offline" if self._host is not None else "has not said that it is online"
+        state = "is offline" if self._host is not None else "has not reported that it is online"
         return f"primary host {self.primary_host}, which {state}"
 
     @property
@@ -195,7 +195,7 @@ class EdgeNode:
         (tck-id-message-flow-edge-node-birth-publish-phid-wait).
         """
         if self.waits_for:
-            raise LocalProtocolError(f"NBIRTH: found that it waits for {self.waits_for}")
+            raise LocalProtocolError(f"NBIRTH: cannot be sent while waiting for {self.waits_for}")
         for device in sorted(self._alive.difference(self._topics)):
             yield self._topic(MessageType.DDEATH, device), self._numbered(b"", now_ms)
         self._seq = 0
@@ -277,7 +277,7 @@ class EdgeNode:
         if self.primary_host is not None and topic == state_topic(self.primary_host):
             return self._state(topic, payload)
         if retained:
-            return [Ignored(topic, "found a retained message, expected a command that was sent just now")]
+            return [Ignored(topic, "found a retained message, expected a live command")]
         if topic == self.address.topic(MessageType.NCMD):
             events = [
                 self._node_command(topic, command, now_ns)
@@ -286,9 +286,11 @@ class EdgeNode:
             return [event for event in events if event is not None]
         device = topic.removeprefix(self.address.topic(MessageType.DCMD) + "/")
         if device == topic or device not in self._topics:
-            return [Ignored(topic, "found a topic of no device of this node")]
+            return [Ignored(topic, "found a topic that belongs to no device of this node")]
         if self._born_ns is None:
-            return [MetricRefused("", f"found it before the birth of {device}, expected it after")]
+            return [
+                MetricRefused("", f"found a command before the DBIRTH of {device}, expected it afterwards")
+            ]
         catalogue = self._catalogue
         return list(read_commands(payload, lambda metric: catalogue.find(device, metric), catalogue.datatype))
 
@@ -316,7 +318,10 @@ class EdgeNode:
             reason = f"found timestamp {state.timestamp_ms}, expected at least {self._host.timestamp_ms}"
             if self._host.online and not state.online:
                 self.is_host_doubtful = True
-                reason += "; in case the host is gone all the same, the next one gets again what it may miss"
+                reason += (
+                    "; in case the host is offline anyway, data that it may miss is resent to its "
+                    "next session"
+                )
             return [Ignored(topic, reason)]
         if self.is_host_doubtful and state != self._host:
             self.is_alive = False  # the host has a new session and needs a rebirth
@@ -330,7 +335,7 @@ class EdgeNode:
         if command.value is not True:
             return Ignored(topic, f"found {REBIRTH} {command.value!r}, expected true")
         if self._born_ns is None:
-            return Ignored(topic, "found a request for a rebirth before the birth, which is on its way")
+            return Ignored(topic, "found a rebirth request before the first NBIRTH, which is still pending")
         due_ns = self._born_ns + REBIRTH_EVERY_NS
         self._rebirth_ns = due_ns
         self.on_deadline(now_ns)
@@ -360,7 +365,7 @@ class EdgeNode:
     def _check_alive(self, message_type: str, device: str = "") -> None:
         if not self.is_alive:
             raise LocalProtocolError(
-                f"{message_type}: found births that are due or not out yet, expected them first"
+                f"{message_type}: found no current NBIRTH, expected the births to be published first"
             )
         if device and device not in self._alive:
             raise LocalProtocolError(

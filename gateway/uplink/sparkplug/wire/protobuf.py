@@ -140,7 +140,9 @@ class _Decoder:
     def message(self, kind: type[MessageT], data: bytes, *, depth: int) -> MessageT:
         name = kind.__name__
         if depth > DEPTH_MAX:
-            raise Malformed(name, found=f"messages {depth} deep", expected=f"at most {DEPTH_MAX}")
+            raise Malformed(
+                name, found=f"messages nested {depth} levels deep", expected=f"at most {DEPTH_MAX}"
+            )
         result = kind()
         fields_by_number = self._schema[kind]
         chosen = ""  # the oneof field set so far; the last one wins
@@ -185,8 +187,8 @@ class _Decoder:
             try:
                 return raw.decode()
             except UnicodeDecodeError as error:
-                found = f"ill-formed UTF-8 ({error.reason})"
-                raise Malformed(f"{name}.{field.name}", found=found, expected="text") from None
+                description = f"ill-formed UTF-8 ({error.reason})"
+                raise Malformed(f"{name}.{field.name}", found=description, expected="text") from None
         if field.message is not None:
             return self.message(field.message, raw, depth=depth + 1)
         return raw
@@ -235,8 +237,10 @@ def _read_varint(context: str, data: bytes, at: int) -> tuple[int, int]:
         if byte < 0x80:
             return number & _UINT64, position + 1
         shift += 7
-    found = "a number of more than 10 bytes" if len(data) - at >= _VARINT_BYTES_MAX else "half a number"
-    raise Malformed(context, found=found, expected="a varint of 1 to 10 bytes")
+    description = (
+        "a varint longer than 10 bytes" if len(data) - at >= _VARINT_BYTES_MAX else "a truncated varint"
+    )
+    raise Malformed(context, found=description, expected="a varint of 1 to 10 bytes")
 
 
 _BYTES: Final = tuple(bytes((number,)) for number in range(256))

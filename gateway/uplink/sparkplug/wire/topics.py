@@ -47,7 +47,7 @@ def name_fault(name: str) -> str:
     See tck-id-intro-group-id-chars and its equivalents for the other IDs.
     """
     if not name:
-        return "no character, expected at least one"
+        return "an empty name, expected at least one character"
     for character in _RESERVED:
         if character in name:
             return f"{character!r} in {name!r}, expected a name without + / #"
