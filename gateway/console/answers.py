@@ -1,4 +1,4 @@
-"""Answers that are no pages: problems as RFC 9457 has them."""
+"""Builds HTTP responses other than pages: RFC 9457 problem details and replies relayed from the gateway."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from gateway.api.management.wire import Reply
 from gateway.api.request import PROBLEM, Refused
 
 COMPRESSED_ABOVE: Final = 1_000  # bytes
-COMPRESSED_BELOW: Final = 2_000_000  # more would hold up the pages of others
+COMPRESSED_BELOW: Final = 2_000_000  # compressing a larger body would delay other users' pages
 
 
-def problem(refused: Refused) -> Response:
-    """Why something was refused."""
-    found = refused.answer()
-    return Response(found.body, found.code, dict(found.headers), PROBLEM)
+def problem(error: Refused) -> Response:
+    """Return the problem details response for a rejected request."""
+    reply = error.answer()
+    return Response(reply.body, reply.code, dict(reply.headers), PROBLEM)
 
 
 def response_of(reply: Reply, *, accepted: str = "") -> Response:
-    """The gateway's own answer. `accepted`: encodings, as the browser names them."""
+    """Convert a gateway reply to an HTTP response. `accepted` is the client's Accept-Encoding header."""
     headers, body = dict(reply.headers), reply.body
     is_text = "json" in reply.content_type
     if is_text and "gzip" in accepted and COMPRESSED_ABOVE < len(body) < COMPRESSED_BELOW:

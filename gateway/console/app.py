@@ -1,4 +1,4 @@
-"""The console's web application: pages, their live values, and the API, for whoever is logged in."""
+"""The console's web application: pages, live values and the API for logged-in users."""
 
 from __future__ import annotations
 
@@ -42,24 +42,24 @@ from gateway.console.tag_routes import TagRoutes
 from gateway.console.visitors import Visitors, api_path, check_csrf, is_own_page, peer_of, proxy_user_of
 
 LOOK_AT_SESSION_S: Final = 5.0
-LOGGED_OUT: Final = 1008  # RFC 6455 §7.4.1, policy violation: the page asks for the password
+LOGGED_OUT: Final = 1008  # RFC 6455 §7.4.1, policy violation: the page prompts for the password
 RESTART_S: Final = 30.0
 DECISIONS: Final = frozenset({"config/confirm", "config/rollback"})
 CHANGING: Final = frozenset({"POST", "PUT", "PATCH", "DELETE"})
 
 
 class ConsoleApp:
-    """Everything of one console but its sockets."""
+    """The ASGI application and state of a console, without its listening sockets."""
 
     def __init__(self, socket: Path, *, tls: ServerTls, cookie: str = "gateway-session") -> None:
-        """`socket`: where the gateway is."""
+        """`socket` is the path of the gateway's local socket."""
         self.image: Final = TagImage()
         self.tabs: Final = LiveTabs(self.image)
         self.gateway: Final = GatewayLink(
             socket, tags=self._others, changed=self._changed, alarms=self._counted, lost=self._lost
         )
         self._tls: Final = tls
-        self.listens_since_ns = 0  # where it listens now
+        self.listens_since_ns = 0  # when the console started listening on its current address
         self._tags: Final = TagRoutes(self.image)
         self.attention: Final = ChangeSubscription(self.gateway, self.image, tabs=lambda: self.tabs.count)
         self.visitors: Final = Visitors(self.gateway, cookie=cookie)
@@ -81,25 +81,25 @@ class ConsoleApp:
             *(Route(page.path, self._page(page)) for page in self._parts.routed),
             Route("/{path:path}", self._nothing),
         )
-        refusals = dict.fromkeys(
+        error_handlers = dict.fromkeys(
             (Refused, GatewayGone, ClientDisconnect, HTTPException, Exception), self._refuse
         )
         self.asgi: Final[ASGIApp] = around(
-            Starlette(routes=self.routes, exception_handlers=refusals),
+            Starlette(routes=self.routes, exception_handlers=error_handlers),
             self._proxies,
             refuse=self._refuse,
             has_own_certificate=lambda: tls.info is not None and tls.info.is_own,
         )
 
     def use(self, settings: Settings) -> None:
-        """What the configuration says, from now on."""
+        """Apply new settings from the configuration."""
         self._proxies.use(settings)
         self._frame.notice, self._frame.openid_label = settings.notice, settings.openid_label
         self._frame.has_documents = settings.has_documents
         self._frame.sections = settings.sections
         self._frame.restart_pending = settings.restart_pending
 
-    # The gateway
+    # Callbacks for the gateway connection
 
     def _others(self, tags: Tags) -> None:
         self.image.use(msgspec.json.decode(tags.body, type=Catalogue))
@@ -109,8 +109,8 @@ class ConsoleApp:
         self.attention.came()
         self.tabs.tell()
 
-    def _counted(self, tally: AlarmTally) -> None:
-        self.tabs.alarms = tally
+    def _counted(self, counts: AlarmTally) -> None:
+        self.tabs.alarms = counts
 
     def _lost(self) -> None:
         self.image.is_live = False
@@ -125,9 +125,9 @@ class ConsoleApp:
             if visitor is None:
                 return to_login(request)
             if not visitor.may(page.role):
-                raise Refused(403, f"this page is for the role {page.role} and above")
+                raise Refused(403, f"this page requires the role {page.role} or higher")
             await self.attention.look()
-            asked = PageRequest(
+            page_request = PageRequest(
                 request=request,
                 visitor=visitor,
                 gateway=self.gateway,
@@ -137,7 +137,7 @@ class ConsoleApp:
             return self._frame.fill(
                 request,
                 page.template,
-                await page.show(asked),
+                await page.show(page_request),
                 visitor=visitor,
                 scripts=page.scripts,
                 makes_styles=page.makes_styles,
@@ -146,20 +146,22 @@ class ConsoleApp:
         return show
 
     async def _refuse(self, request: Request, error: Exception) -> Response:
-        """Whatever route it was: as a page for people, as a problem for programs and scripts."""
-        refused = _refused_by(request, error)
-        wanted = request.headers.get("accept", "")
-        is_page = "text/html" in wanted or (
-            request.method in {"GET", "HEAD"} and not wanted.startswith("application/json")
+        """Handle an error from any route: render an error page for browsers, or problem details for API
+        clients.
+        """
+        rejection = _refused_by(request, error)
+        accept = request.headers.get("accept", "")
+        is_page = "text/html" in accept or (
+            request.method in {"GET", "HEAD"} and not accept.startswith("application/json")
         )
         if is_page and "/api/v1/" not in request.url.path:
-            return self._frame.refusal(request, refused)
-        return problem(refused)
+            return self._frame.refusal(request, rejection)
+        return problem(rejection)
 
     async def _nothing(self, request: Request) -> Response:
         raise Refused(404, f"there is no page {request.url.path:.200}")
 
-    # Programs, and scripts of pages
+    # API for programs and page scripts
 
     async def _await_gateway(self) -> None:
         """Wait for a gateway that restarts: a client that confirms only once must not lose its change."""
@@ -178,8 +180,10 @@ class ConsoleApp:
             if visitor is None:
                 raise Refused(401, "log in first")
             await self.attention.look()  # the catalogue has the plant's time zone
-            asked = PageRequest(request=request, visitor=visitor, gateway=self.gateway, image=self.image)
-            return await history_csv(asked)
+            page_request = PageRequest(
+                request=request, visitor=visitor, gateway=self.gateway, image=self.image
+            )
+            return await history_csv(page_request)
         if self._tags.serves(path):
             await self.attention.look()
             return await self._tags.serve(request, visitor)
@@ -198,38 +202,38 @@ class ConsoleApp:
                 connected_ns=since if (since := connected_ns(request.scope)) > self.listens_since_ns else 0,
             )
         if path == "reset" and reply.code == 202 and self._tls.info is not None:
-            with contextlib.suppress(NoCertificate):  # a new one is made at the next start
+            with contextlib.suppress(NoCertificate):  # a new certificate is generated at the next start
                 await self._tls.remove_own()
         if path == "openapi.json" and reply.code == 200:
-            whole = merged(reply.body, (*self._tags.routes, *OWN_ROUTES))
-            return Response(whole, media_type="application/json")
+            document = merged(reply.body, (*self._tags.routes, *OWN_ROUTES))
+            return Response(document, media_type="application/json")
         if NEXT in dict(reply.headers):
             return self._whole(request, reply)
         return response_of(reply, accepted=request.headers.get("accept-encoding", ""))
 
     def _whole(self, request: Request, first: Reply) -> Response:
-        """A file that the gateway gives in pieces, one at a time: as fast as the browser takes it."""
+        """Stream a file from the gateway, requesting one chunk at a time as the browser consumes them."""
 
-        async def pieces() -> AsyncIterator[bytes]:
+        async def chunks() -> AsyncIterator[bytes]:
             reply = first
             yield reply.body
-            while begin := dict(reply.headers).get(NEXT):
+            while offset := dict(reply.headers).get(NEXT):
                 reply = await self.gateway.ask(
                     "GET",
                     api_path(request),
-                    query=f"from={begin}",
+                    query=f"from={offset}",
                     credential=self.visitors.credential(request)[0],
                     proxy_user=proxy_user_of(request),
                     peer=peer_of(request),
                 )
                 if reply.code != 200:
                     raise GatewayGone(
-                        "the rest of the file is gone"
-                    )  # cut off, so that nobody takes it for whole
+                        "the rest of the file is no longer available"
+                    )  # abort the response, so that it does not look complete
                 yield reply.body
 
         headers = {name: text for name, text in first.headers if name != NEXT}
-        return StreamingResponse(pieces(), 200, headers, first.content_type)
+        return StreamingResponse(chunks(), 200, headers, first.content_type)
 
     async def _live(self, tab: WebSocket) -> None:
         try:
@@ -238,7 +242,7 @@ class ConsoleApp:
             await tab.close(1013)
             return
         if visitor is None:
-            await tab.accept()  # a browser is told the reason only then
+            await tab.accept()  # a browser only receives the close code on an accepted connection
             await tab.close(LOGGED_OUT)
             return
         await self.attention.look()
@@ -249,7 +253,7 @@ class ConsoleApp:
             watch.cancel()
 
     async def _watch(self, tab: WebSocket) -> None:
-        """Close it once the session has ended or is locked."""
+        """Close the WebSocket when its session ends or is locked."""
         while True:
             await asyncio.sleep(LOOK_AT_SESSION_S)
             try:
@@ -257,8 +261,8 @@ class ConsoleApp:
                     await tab.close(LOGGED_OUT)
                     return
             except GatewayGone:
-                pass  # the page says so
-            except RuntimeError:  # it went at the same moment
+                pass  # the page already shows that the gateway is unreachable
+            except RuntimeError:  # the WebSocket was closed at the same moment
                 return
 
 
@@ -268,8 +272,10 @@ def _refused_by(request: Request, error: Exception) -> Refused:
     if isinstance(error, GatewayGone):
         return Refused(503, str(error))
     if isinstance(error, ClientDisconnect):
-        return Refused(400, "the connection ended before the request did")
-    if isinstance(error, HTTPException):  # of Starlette: a path with line ends in it, or another method
+        return Refused(400, "the connection closed before the request was complete")
+    # raised by Starlette for a newline in the path or an unsupported method
+    if isinstance(error, HTTPException):
         headers = tuple((error.headers or {}).items())
-        return Refused(error.status_code, f"{request.method} leads to nothing here", headers=headers)
-    return Refused(500, "the log of the console has the details")  # who serves us writes it there
+        return Refused(error.status_code, f"no route for {request.method} on this path", headers=headers)
+    # the web server logs the exception
+    return Refused(500, "internal error: see the console's log for details")

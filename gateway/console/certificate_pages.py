@@ -1,4 +1,6 @@
-"""Which certificate browsers get: shown, replaced by the site's own, and who signed a self-made one."""
+"""Routes to view or replace the console's TLS certificate, and to download its self-generated
+CA certificate.
+"""
 
 from __future__ import annotations
 
@@ -21,14 +23,14 @@ BYTES_MAX: Final = 1 << 18
 
 
 class Upload(msgspec.Struct, frozen=True, kw_only=True):
-    """The site's own certificate, with those that signed it behind it, and its key. PEM."""
+    """A custom certificate followed by its chain, and its private key, both in PEM format."""
 
     certificate: str
     key: str
 
 
 class CertificatePages:
-    """`/api/v1/certificate`, and the authority for browsers. The key never reaches the gateway."""
+    """Serves `/api/v1/certificate` and `/authority.pem`. The private key is never sent to the gateway."""
 
     def __init__(self, tls: ServerTls, gateway: GatewayLink, visitors: Visitors) -> None:
         self._tls: Final = tls
@@ -36,17 +38,19 @@ class CertificatePages:
         self._visitors: Final = visitors
 
     def routes(self) -> tuple[Route, ...]:
-        """Before those of the gateway."""
+        """Return the routes. They must precede the catch-all route that forwards to the gateway."""
         return (
             Route("/authority.pem", self._authority),
             Route("/api/v1/certificate", self._answer, methods=["GET", "PUT", "DELETE"]),
         )
 
     async def _authority(self, _request: Request) -> Response:
-        """What browsers can be told to trust. It is no secret."""
+        """Serve the CA certificate that browsers can import. It is public."""
         data = self._tls.authority()
         if data is None:
-            return Response("this console has no authority of its own", 404, media_type="text/plain")
+            return Response(
+                "this console has no self-generated certificate authority", 404, media_type="text/plain"
+            )
         headers = {"Content-Disposition": 'attachment; filename="edge-gateway.crt"'}
         return Response(data, 200, headers, "application/x-x509-ca-cert")
 
@@ -58,27 +62,28 @@ class CertificatePages:
             return _told(self._tls.info)
         check_csrf(request, visitor)
         if not visitor.may("administrator"):
-            raise Refused(403, f"{visitor.name} is {visitor.role}", expected="administrator")
+            raise Refused(403, f"{visitor.name} has the role {visitor.role}", expected="administrator")
         if self._tls.info is None:
-            raise Refused(409, "this console is without TLS", expected="console: {listen: …, tls: auto}")
+            raise Refused(409, "TLS is disabled for this console", expected="console: {listen: …, tls: auto}")
         upload = _upload(await read_body(request, BYTES_MAX)) if request.method == "PUT" else None
-        judged = await self._gateway.ask(
+        authorisation = await self._gateway.ask(
             request.method,
             "/certificate",
             credential=visitor.credential,
             proxy_user=proxy_user_of(request),
             peer=peer_of(request),
         )
-        if judged.code >= 400:
-            return response_of(judged)
+        if authorisation.code >= 400:
+            return response_of(authorisation)
         try:
             if upload is None:
                 response = _told(await self._tls.remove_own())
-                response.headers["Strict-Transport-Security"] = "max-age=0"  # as that of before wanted it
+                # cancel the HSTS policy that was sent with the custom certificate
+                response.headers["Strict-Transport-Security"] = "max-age=0"
                 return response
             return _told(await self._tls.install(upload.certificate.encode(), upload.key.encode()))
-        except NoCertificate as wrong:
-            raise Refused(400, str(wrong), field="certificate") from wrong
+        except NoCertificate as error:
+            raise Refused(400, str(error), field="certificate") from error
 
 
 def _told(info: CertificateInfo | None) -> Response:

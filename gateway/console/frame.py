@@ -28,12 +28,12 @@ from gateway.core.figures import exact
 
 _log = logging.getLogger("gateway.console")
 
-THEMES: Final = frozenset({"light", "dark"})  # else as the device has it
+THEMES: Final = frozenset({"light", "dark"})  # any other value follows the system theme
 
 
 @jinja2.pass_context
 def _render_panel(context: jinja2.runtime.Context, panel: FilledPanel) -> Markup:
-    """Render a panel with the values of its page and its own."""
+    """Render a panel with its own values and those of its page."""
     values = {**context.get_all(), **panel.values}
     try:
         text = context.environment.get_template(panel.template).render(values)
@@ -44,18 +44,18 @@ def _render_panel(context: jinja2.runtime.Context, panel: FilledPanel) -> Markup
 
 
 class Frame:
-    """Fills templates."""
+    """Renders page templates with the shared context: menu, theme, user and gateway name."""
 
     def __init__(self, parts: Parts, static: StaticFiles, image: TagImage) -> None:
         self._static: Final = static
         self._image: Final = image
         self._menu: Final = tuple(page for page in parts.pages if page.menu)
-        self.notice = ""  # before people log in
-        self.openid_label = ""  # with whom else they can
+        self.notice = ""  # text shown on the login page
+        self.openid_label = ""  # name of the OpenID provider; empty if there is none
         self.has_documents = False
         self.sections: tuple[str, ...] = ()  # the top-level keys of the configuration
         self.restart_pending: tuple[str, ...] = ()  # changed sections that apply at the next start
-        self.name_of_gateway: Callable[[], str] = str  # before anybody looks at tags
+        self.name_of_gateway: Callable[[], str] = str  # fallback until the tag catalogue has been received
         self._templates: Final = jinja2.Environment(
             loader=jinja2.FileSystemLoader([package / "templates" for package in parts.packages]),
             autoescape=True,
@@ -80,7 +80,10 @@ class Frame:
         makes_styles: bool = False,
         headers: Iterable[tuple[str, str]] = (),
     ) -> Response:
-        """The page. `base` leads to the console's first page from wherever this one is."""
+        """Render a template into a response.
+
+        The template's `base` is the relative URL of the console's root.
+        """
         catalogue = self._image.catalogue
         depth = request.url.path.removeprefix(request.scope.get("root_path", "")).count("/") - 1
         base = "../" * depth or "./"
@@ -117,14 +120,17 @@ class Frame:
             fields["Content-Security-Policy"] = content_policy(style_nonce=nonce)
         return Response(body, code, fields, "text/html; charset=utf-8")
 
-    def refusal(self, request: Request, refused: Refused) -> Response:
-        """The page that says why there is no other."""
-        code = refused.problem.status
-        context = {"code": code, "reason": refused.problem.detail}
-        return self.fill(request, "refused.html", context, code=code, headers=refused.headers)
+    def refusal(self, request: Request, error: Refused) -> Response:
+        """Render the error page for a rejected request."""
+        code = error.problem.status
+        context = {"code": code, "reason": error.problem.detail}
+        return self.fill(request, "refused.html", context, code=code, headers=error.headers)
 
     def _time(self, moment: int | str | None) -> Markup:
-        """In the plant's zone, with its offset. Scripts write it anew for who chose another zone."""
+        """Format a time in the plant's time zone, with its offset.
+
+        Scripts reformat it if the user chose another zone.
+        """
         if not moment:
             return Markup("never")
         zone = "UTC" if self._image.catalogue is None else self._image.catalogue.time_zone

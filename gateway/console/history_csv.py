@@ -1,4 +1,7 @@
-"""Past values as a table for spreadsheets, in the plant's time: page by page, however long it becomes."""
+"""Exports history as CSV in the plant's time zone.
+
+It is streamed page by page, so its length is unlimited.
+"""
 
 from __future__ import annotations
 
@@ -17,25 +20,25 @@ from gateway.console.answers import response_of
 from gateway.console.page import PageRequest
 from gateway.pipeline.plan.spreadsheet import csv_cell
 
-ROWS: Final = 5000  # asked for at once
+ROWS: Final = 5000  # rows per request to the gateway
 _VALUES: Final = ("time", "tag", "value", "text", "unit", "quality")
 _SPANS: Final = ("time", "tag", "min", "max", "mean", "last", "unit", "good")
-_BOM: Final = "\ufeff"  # else Excel takes °C for something else
+_BOM: Final = "\ufeff"  # without it, Excel decodes characters such as °C incorrectly
 
 
-async def history_csv(asked: PageRequest) -> Response:
-    """The same question as `/history/rows`. What it refuses is refused here, too."""
-    first = await asked.ask("GET", "/history/rows", query=_query(asked, ""))
+async def history_csv(request: PageRequest) -> Response:
+    """Stream the result of a `/history/rows` query as CSV. Errors from that route are passed on."""
+    first = await request.ask("GET", "/history/rows", query=_query(request, ""))
     if first.code != 200:
         return response_of(first)
-    catalogue = asked.image.catalogue
+    catalogue = request.image.catalogue
     zone = ZoneInfo("UTC" if catalogue is None else catalogue.time_zone)
     headers = {"Content-Disposition": 'attachment; filename="history.csv"', "Cache-Control": "no-store"}
     page = msgspec.json.decode(first.body)
-    return StreamingResponse(_lines(asked, page, zone), 200, headers, "text/csv; charset=utf-8")
+    return StreamingResponse(_lines(request, page, zone), 200, headers, "text/csv; charset=utf-8")
 
 
-async def _lines(asked: PageRequest, page: dict[str, Any], zone: ZoneInfo) -> AsyncIterator[str]:
+async def _lines(request: PageRequest, page: dict[str, Any], zone: ZoneInfo) -> AsyncIterator[str]:
     columns = _VALUES if page["every_s"] is None else _SPANS
     yield _BOM + ",".join(columns) + "\r\n"
     while True:
@@ -47,17 +50,17 @@ async def _lines(asked: PageRequest, page: dict[str, Any], zone: ZoneInfo) -> As
         if page["after"] is None:
             return
         more = {"after": page["after"], "from": page["from"], "to": page["to"]}
-        reply = await asked.ask("GET", "/history/rows", query=_query(asked, **more))
+        reply = await request.ask("GET", "/history/rows", query=_query(request, **more))
         if reply.code != 200:
-            why = msgspec.json.decode(reply.body).get("detail", "")
-            yield f"# it ends here: {why}\r\n"
+            reason = msgspec.json.decode(reply.body).get("detail", "")
+            yield f"# export incomplete: {reason}\r\n"
             return
         page = msgspec.json.decode(reply.body)
 
 
-def _query(asked: PageRequest, after: str, **more: str) -> str:
+def _query(request: PageRequest, after: str, **more: str) -> str:
     fields = [
-        (name, text) for name, text in parse_qsl(asked.request.url.query) if name not in {"limit", *more}
+        (name, text) for name, text in parse_qsl(request.request.url.query) if name not in {"limit", *more}
     ]
     page = {"after": after} if after else {}
     return urlencode([*fields, *more.items(), *page.items(), ("limit", str(ROWS))])

@@ -1,4 +1,7 @@
-"""Newest values over one WebSocket for each tab. A slow browser gets the newest ones, never a queue."""
+"""Streams live values over one WebSocket per browser tab.
+
+A slow browser gets the latest values, never a backlog.
+"""
 
 from __future__ import annotations
 
@@ -17,66 +20,79 @@ NUMBERS_MAX: Final = 100_000
 
 
 class TabSubscription(msgspec.Struct, frozen=True):
-    """What a tab says: which tags it wants to hear of."""
+    """The message with which a client selects the tags that it subscribes to."""
 
-    catalogue: Annotated[int, about("`catalogue` of `GET /tags`: what `tags` refers to.")]
-    tags: Annotated[list[int] | None, about("Their `number` in `GET /tags`; null: all.")] = None
+    catalogue: Annotated[int, about("The `catalogue` number from `GET /tags` that `tags` refers to.")]
+    tags: Annotated[
+        list[int] | None, about("The `number` of each tag, from `GET /tags`; null for all tags.")
+    ] = None
     confirms: Annotated[
         bool,
         about(
-            'It answers each message with `"seen"`, and gets the next one only then: nothing can queue up.'
+            'If true, the client acknowledges each message with `"seen"` before it gets the next, so nothing '
+            "can queue up."
         ),
     ] = False
 
 
 class TabUpdate(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One message to a tab, each second. What is empty is left out. Lists have pairs, in one row."""
+    """The update that a client receives every second.
 
-    t: Annotated[int, about("The gateway's clock, in ms since 1970; 0 while there is no gateway.")]
-    c: Annotated[int, about("The catalogue. Another one: read `GET /tags` again.")]
-    u: Annotated[bool, about("That clock is not synchronised.")] = False
-    v: Annotated[list[PlainValue], about("Number of a tag, and its value.")] = []
+    Empty fields are omitted. Tag and group lists hold flattened pairs.
+    """
+
+    t: Annotated[int, about("The gateway's time, in ms since 1970; 0 while the gateway is unreachable.")]
+    c: Annotated[int, about("The catalogue number. If it changes, read `GET /tags` again.")]
+    u: Annotated[bool, about("True if the gateway's clock is not synchronised.")] = False
+    v: Annotated[list[PlainValue], about("Pairs of tag number and value.")] = []
     q: Annotated[
-        list[int], about("Number of a tag, and its quality in bits: only where it is not good.")
+        list[int], about("Pairs of tag number and quality bits, only for qualities other than good.")
     ] = []
-    s: Annotated[list[int], about("Number of a tag, and the age of its value in ms, where it has one.")] = []
+    s: Annotated[
+        list[int], about("Pairs of tag number and age in ms, for values that have their own timestamp.")
+    ] = []
     r: Annotated[
         list[int],
-        about("Number of a group of tags, and for how many ms it was not read. -1: never; 0: it is again."),
+        about(
+            "Pairs of group number and ms since the group was last read. -1: never read; 0: being read again."
+        ),
     ] = []
     a: Annotated[
         list[int],
-        about("Alarms: active, not acknowledged, urgent, and a number that grows with each new one."),
+        about(
+            "Counts of active, unacknowledged and urgent alarms, and a number that increases with each "
+            "new alarm."
+        ),
     ] = []
-    gone: Annotated[str, about("Why there is no gateway.")] = ""
+    gone: Annotated[str, about("The reason why the gateway is unreachable.")] = ""
 
 
 class _Tab:
-    """One that looks."""
+    """The subscription and send state of one connected browser tab."""
 
     def __init__(self, wanted: TabSubscription) -> None:
         self.wanted = wanted
-        self.seen = 0  # the last change that it was told
-        self.is_due = True  # there is something to say
-        self.has_taken = True  # the message before
+        self.seen = 0  # number of the last update that was sent
+        self.is_due = True  # an update is waiting to be sent
+        self.has_taken = True  # the previous message is acknowledged, or needs no acknowledgement
         self.stirred: Final = asyncio.Event()
         self.stirred.set()
 
     def stir(self) -> None:
-        """Something is new to it."""
+        """Mark an update as due and wake the sender."""
         self.is_due = True
         self.stirred.set()
 
-    def hear(self, said: TabSubscription | Literal["seen"]) -> None:
-        """Another view in the same tab, or that it has taken a message."""
+    def hear(self, message: TabSubscription | Literal["seen"]) -> None:
+        """Handle a message from the tab: a new subscription or an acknowledgement."""
         self.has_taken = True
-        if isinstance(said, TabSubscription):
-            self.wanted, self.seen, self.is_due = said, 0, True
+        if isinstance(message, TabSubscription):
+            self.wanted, self.seen, self.is_due = message, 0, True
         self.stirred.set()
 
 
 class LiveTabs:
-    """All tabs that look. What several of them want to know is encoded once."""
+    """All connected browser tabs. An update that several tabs need is encoded only once."""
 
     def __init__(self, image: TagImage) -> None:
         self._image: Final = image
@@ -87,81 +103,79 @@ class LiveTabs:
         self.gone = ""
 
     def tell(self) -> None:
-        """Something changed, if only the time."""
+        """Notify all tabs that there is an update, even if only the time has changed."""
         self._known.clear()
         for tab in self._tabs:
             tab.stir()
 
     async def serve(self, socket: WebSocket) -> None:
-        """Until it is closed."""
+        """Serve one WebSocket until it is closed."""
         if self.count >= TABS_MAX:
-            await socket.close(1013, f"{TABS_MAX} pages are open")
+            await socket.close(1013, f"too many open pages: the limit is {TABS_MAX}")
             return
         await socket.accept()
         self.count += 1
         try:
             await self._talk(socket)
-        except (WebSocketDisconnect, RuntimeError):  # the latter where it went while it was written to
+        except (WebSocketDisconnect, RuntimeError):  # RuntimeError if the socket closed during a send
             pass
         finally:
             self.count -= 1
 
     async def _talk(self, socket: WebSocket) -> None:
-        said = await _heard(socket)
-        tab = _Tab(said if isinstance(said, TabSubscription) else TabSubscription(0))
+        message = await _heard(socket)
+        tab = _Tab(message if isinstance(message, TabSubscription) else TabSubscription(0))
         self._tabs.add(tab)
-        both = {asyncio.ensure_future(self._tell(socket, tab)), asyncio.ensure_future(_hear(socket, tab))}
+        tasks = {asyncio.ensure_future(self._tell(socket, tab)), asyncio.ensure_future(_hear(socket, tab))}
         try:
-            done, _ = await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
-            for one in done:
-                one.result()  # raises why it has ended
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                task.result()  # re-raises the exception that ended the task
         finally:
             self._tabs.discard(tab)
-            for one in both:
-                one.cancel()
-            await asyncio.gather(*both, return_exceptions=True)
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _tell(self, socket: WebSocket, tab: _Tab) -> None:
-        """The newest values, as soon as it has taken those before."""
+        """Send the latest values whenever an update is due and the previous one has been acknowledged."""
         while True:
             await tab.stirred.wait()
             tab.stirred.clear()
             if not (tab.is_due and tab.has_taken):
                 continue
-            wanted, seen = tab.wanted, tab.seen
-            numbers = None if wanted.tags is None else frozenset(wanted.tags)
-            if self._image.catalogue is not None and wanted.catalogue != self._image.catalogue.number:
+            subscription, seen = tab.wanted, tab.seen
+            numbers = None if subscription.tags is None else frozenset(subscription.tags)
+            if self._image.catalogue is not None and subscription.catalogue != self._image.catalogue.number:
                 numbers = frozenset()
-            tab.is_due, tab.has_taken, tab.seen = False, not wanted.confirms, self._image.change
+            tab.is_due, tab.has_taken, tab.seen = False, not subscription.confirms, self._image.change
             await socket.send_text(self._message(seen, numbers))
 
     def _message(self, seen: int, numbers: frozenset[int] | None) -> str:
         key = seen, numbers
-        found = self._known.get(key)
-        if found is None:
-            found = self._known[key] = self._told(seen, numbers)
-        return found
+        encoded = self._known.get(key)
+        if encoded is None:
+            encoded = self._known[key] = self._told(seen, numbers)
+        return encoded
 
     def _told(self, seen: int, numbers: frozenset[int] | None) -> str:
         image = self._image
         number = 0 if image.catalogue is None else image.catalogue.number
         if not image.is_live:
-            return msgspec.json.encode(
-                TabUpdate(t=0, c=number, gone=self.gone or "it has not answered yet")
-            ).decode()
+            return msgspec.json.encode(TabUpdate(t=0, c=number, gone=self.gone or "no response yet")).decode()
         values, qualities, ages = image.since(seen, numbers)
-        tally = self.alarms
-        told = TabUpdate(
+        counts = self.alarms
+        update = TabUpdate(
             t=image.now_ms,
             c=number,
             u=not image.is_synchronised,
-            a=[tally.active, tally.unacknowledged, tally.urgent, tally.newest],
+            a=[counts.active, counts.unacknowledged, counts.urgent, counts.newest],
             v=values,
             q=qualities,
             s=ages,
             r=image.silences(seen, numbers),
         )
-        return msgspec.json.encode(told).decode()
+        return msgspec.json.encode(update).decode()
 
 
 async def _hear(socket: WebSocket, tab: _Tab) -> None:
@@ -172,11 +186,11 @@ async def _hear(socket: WebSocket, tab: _Tab) -> None:
 async def _heard(socket: WebSocket) -> TabSubscription | Literal["seen"]:
     text = await socket.receive_text()
     try:
-        said = msgspec.json.decode(text, type=TabSubscription | Literal["seen"])
+        message = msgspec.json.decode(text, type=TabSubscription | Literal["seen"])
     except (msgspec.MsgspecError, RecursionError) as error:
         await socket.close(1003, str(error)[:100])
         raise WebSocketDisconnect(1003) from error
-    if isinstance(said, TabSubscription) and len(said.tags or ()) > NUMBERS_MAX:
-        await socket.close(1009, f"expected {NUMBERS_MAX} tags at most")
+    if isinstance(message, TabSubscription) and len(message.tags or ()) > NUMBERS_MAX:
+        await socket.close(1009, f"expected at most {NUMBERS_MAX} tags")
         raise WebSocketDisconnect(1009)
-    return said
+    return message

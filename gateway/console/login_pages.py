@@ -1,4 +1,4 @@
-"""How people come in: name and password, the code of the first administrator, the address of a display."""
+"""Login pages: name and password, the first administrator's setup code, OpenID Connect and display URLs."""
 
 from __future__ import annotations
 
@@ -19,17 +19,20 @@ from gateway.console.frame import Frame
 from gateway.console.page import later_of
 from gateway.console.visitors import Visitors, is_own_page, peer_of
 
-RETURN: Final = "openid-return"  # as in `gateway.api.management.openid`
-_STATE: Final = "gateway-openid"  # cookie: who comes back is who went
+RETURN: Final = "openid-return"  # must match `gateway.api.management.openid`
+_STATE: Final = "gateway-openid"  # cookie that proves that the returning browser started the login
 _STATE_S: Final = 600
 FORM_BYTES_MAX: Final = 20_000
-DEVICE: Final = "gateway-device"  # cookie by which a browser is known again
-_DEVICE_S: Final = 400 * 86_400  # as long as browsers keep one
-_ELSEWHERE: Final = "this form was sent by another site"
+DEVICE: Final = "gateway-device"  # cookie that identifies a browser from which the user has logged in
+_DEVICE_S: Final = 400 * 86_400  # the longest cookie lifetime that browsers accept
+_ELSEWHERE: Final = "cross-site form submission rejected"
 
 
 class LoginPages:
-    """Forms work without scripts. A page whose session has ended logs in from where it is, with JSON."""
+    """The login and logout routes. The forms work without JavaScript.
+
+    A page whose session has ended logs in again in place, using JSON.
+    """
 
     def __init__(self, frame: Frame, gateway: GatewayLink, visitors: Visitors) -> None:
         self._frame: Final = frame
@@ -37,7 +40,10 @@ class LoginPages:
         self._visitors: Final = visitors
 
     def routes(self) -> tuple[Route, ...]:
-        """All directly below the prefix: browsers give their cookies the path of the page."""
+        """Return the routes.
+
+        All are directly below the URL prefix, because cookies default to the page's path.
+        """
         return (
             Route("/login", self._login, methods=["GET", "POST"]),
             Route("/first-login", self._first_login, methods=["POST"]),
@@ -51,8 +57,8 @@ class LoginPages:
         if request.method == "GET":
             if _wants_json(request):
                 return await self._who(request)
-            asked = request.query_params
-            return await self._ask(request, {name: asked.get(name, "") for name in ("to", "as")})
+            params = request.query_params
+            return await self._ask(request, {name: params.get(name, "") for name in ("to", "as")})
         fields = await self._fields(request)
         body = {"name": fields.get("name", ""), "password": fields.get("password", "")}
         return await self._enter(request, "/session", body, fields)
@@ -60,7 +66,7 @@ class LoginPages:
     async def _first_login(self, request: Request) -> Response:
         fields = await self._fields(request)
         if fields.get("password") != fields.get("again"):
-            return await self._ask(request, fields, Refused(400, "the two passwords are not the same"))
+            return await self._ask(request, fields, Refused(400, "the passwords do not match"))
         body = {name: fields.get(name, "") for name in ("code", "name", "password")}
         return await self._enter(request, "/first-administrator", body, fields)
 
@@ -68,16 +74,16 @@ class LoginPages:
         self, request: Request, path: str, body: dict[str, str], fields: dict[str, str]
     ) -> Response:
         device = request.cookies.get(DEVICE, "")
-        said = body | {"agent": request.headers.get("user-agent", ""), "device": device}
+        payload = body | {"agent": request.headers.get("user-agent", ""), "device": device}
         credential, _ = self._visitors.credential(request)
         try:
             reply = await self._gateway.ask(
-                "POST", path, peer=peer_of(request), credential=credential, body=msgspec.json.encode(said)
+                "POST", path, peer=peer_of(request), credential=credential, body=msgspec.json.encode(payload)
             )
-        except GatewayGone as gone:
+        except GatewayGone as error:
             if _wants_json(request):
                 raise
-            return await self._ask(request, fields, Refused(503, str(gone)))
+            return await self._ask(request, fields, Refused(503, str(error)))
         if reply.code != 200:
             if _wants_json(request):
                 return response_of(reply)
@@ -94,31 +100,30 @@ class LoginPages:
         return response
 
     async def _who(self, request: Request) -> Response:
-        """Whether another tab has logged in meanwhile."""
+        """Return the logged-in user, so that a page can detect a login from another tab."""
         visitor = await self._visitors.find(request)
         if visitor is None:
-            raise Refused(401, "nobody is logged in in this browser")
+            raise Refused(401, "not logged in")
         return _known(visitor.name, visitor.csrf)
 
-    async def _ask(
-        self, request: Request, fields: dict[str, str], refused: Refused | None = None
-    ) -> Response:
-        """The form: that of the first administrator while there is none, for who has no name yet.
+    async def _ask(self, request: Request, fields: dict[str, str], error: Refused | None = None) -> Response:
+        """Render the login form, or the setup form if there is no administrator yet and no user login was
+        requested.
 
-        `refused`: why it is asked for again.
+        `error` is the error from the previous attempt.
         """
         has_administrator, has_users = True, True
         try:
             entry = await self._gateway.ask("GET", "/entry", peer=peer_of(request))
             if entry.code == 200:
-                said = msgspec.json.decode(entry.body)
-                has_administrator, has_users = said["has_administrator"], said["has_users"]
+                entry_state = msgspec.json.decode(entry.body)
+                has_administrator, has_users = entry_state["has_administrator"], entry_state["has_users"]
             else:
-                refused = refused or _refused(entry)
-        except GatewayGone as gone:
-            refused = refused or Refused(503, str(gone))
+                error = error or _refused(entry)
+        except GatewayGone as unreachable:
+            error = error or Refused(503, str(unreachable))
         context = {
-            "reason": "" if refused is None else refused.problem.detail,
+            "reason": "" if error is None else error.problem.detail,
             "name": fields.get("name", ""),
             "secret_code": fields.get("code", ""),
             "to": fields.get("to", ""),
@@ -127,48 +132,60 @@ class LoginPages:
         }
         is_first = not has_administrator and fields.get("as") != "user"
         template = "first_login.html" if is_first else "login.html"
-        if refused is None:
+        if error is None:
             return self._frame.fill(request, template, context)
-        code, headers = refused.problem.status, refused.headers
+        code, headers = error.problem.status, error.headers
         return self._frame.fill(request, template, context, code=code, headers=headers)
 
-    # A provider of OpenID Connect
+    # OpenID Connect
 
     async def _to_provider(self, request: Request) -> Response:
-        """By a link: a form may lead to no other site, by the policy of these pages."""
+        """Redirect to the provider.
+
+        This is reached by a link, because the content policy forbids cross-site forms.
+        """
         reply = await self._gateway.ask("POST", "/openid/begin", peer=peer_of(request))
         if reply.code != 200:
             return await self._ask(request, {}, _refused(reply))
-        begun = msgspec.json.decode(reply.body, type=dict[str, str])
-        response = RedirectResponse(begun["address"], 303)
-        # Lax: it must come along when the provider sends the browser back.
-        self._set_cookie(request, response, _STATE, begun["state"], max_age=_STATE_S, samesite="lax")
+        login = msgspec.json.decode(reply.body, type=dict[str, str])
+        response = RedirectResponse(login["address"], 303)
+        # SameSite=Lax, because the cookie must be sent when the provider redirects the browser back.
+        self._set_cookie(request, response, _STATE, login["state"], max_age=_STATE_S, samesite="lax")
         return response
 
     async def _from_provider(self, request: Request) -> Response:
-        asked = request.query_params
-        if fault := asked.get("error_description") or asked.get("error"):
-            return await self._ask(request, {}, Refused(403, f"the provider says: {fault}"))
-        state = asked.get("state", "")
+        params = request.query_params
+        if error := params.get("error_description") or params.get("error"):
+            return await self._ask(
+                request, {}, Refused(403, f"the identity provider reported an error: {error}")
+            )
+        state = params.get("state", "")
         if not state or not hmac.compare_digest(state.encode(), request.cookies.get(_STATE, "").encode()):
-            reason = "this login was begun in another browser, or too long ago: try again"
+            reason = "this login has expired or was started in another browser: try again"
             return await self._ask(request, {}, Refused(403, reason))
-        said = {"code": asked.get("code", ""), "state": state, "agent": request.headers.get("user-agent", "")}
+        payload = {
+            "code": params.get("code", ""),
+            "state": state,
+            "agent": request.headers.get("user-agent", ""),
+        }
         reply = await self._gateway.ask(
-            "POST", "/openid/finish", peer=peer_of(request), body=msgspec.json.encode(said)
+            "POST", "/openid/finish", peer=peer_of(request), body=msgspec.json.encode(payload)
         )
         if reply.code != 200:
             return await self._ask(request, {}, _refused(reply))
         session = msgspec.json.decode(reply.body, type=dict[str, Any])
-        # A redirect would still count as coming from the provider, and go without the new cookie.
+        # A redirect would still count as a cross-site request, so the browser would not send the new cookie.
         response = self._frame.fill(request, "entered.html", {"name": session["name"]})
         self._set_cookie(request, response, self._visitors.cookie, session["secret"])
         return response
 
-    # Displays
+    # Wall displays
 
     async def _display(self, request: Request) -> Response:
-        """The token stands behind `#`, which no browser sends: a script of the page hands it over."""
+        """Log in a wall display.
+
+        Its token is in the URL fragment, which browsers do not send, so a script posts it.
+        """
         if request.method == "GET":
             return self._frame.fill(request, "display.html", {}, scripts=("display.js",))
         fields = await self._fields(request)
@@ -177,7 +194,7 @@ class LoginPages:
         if reply.code != 200:
             return response_of(reply)
         if msgspec.json.decode(reply.body)["kind"] not in {"display", "guest"}:
-            raise Refused(403, "this token is for a program, expected one of a display")
+            raise Refused(403, "found an API token, expected a display token")
         response = Response(status_code=204)
         self._set_cookie(request, response, self._visitors.cookie, token)
         return response
@@ -186,29 +203,29 @@ class LoginPages:
         credential, has_cookie = self._visitors.credential(request)
         if has_cookie and not is_own_page(request):
             raise Refused(403, _ELSEWHERE)
-        # Where the gateway is gone it is refused: the session would go on, whatever this browser forgets.
+        # Fail if the gateway is unreachable: deleting only the cookie would leave the session valid.
         await self._gateway.ask("DELETE", "/session", credential=credential, peer=peer_of(request))
         self._visitors.forget(credential)
         response = RedirectResponse("login", 303)
         response.delete_cookie(self._visitors.cookie, path="")
         return response
 
-    # What they share
+    # Shared helpers
 
     async def _fields(self, request: Request) -> dict[str, str]:
-        """Of a form of this console's own pages."""
+        """Parse a submitted form. Reject it unless it comes from one of this console's pages."""
         if not is_own_page(request):
             raise Refused(403, _ELSEWHERE)
         body = b""
         async for part in request.stream():
             body += part
             if len(body) > FORM_BYTES_MAX:
-                raise Refused(413, "this form is too large", expected=f"{FORM_BYTES_MAX} bytes at most")
+                raise Refused(413, "this form is too large", expected=f"at most {FORM_BYTES_MAX} bytes")
         try:
-            found = parse_qs(body.decode(errors="replace"), keep_blank_values=True, max_num_fields=10)
+            parsed = parse_qs(body.decode(errors="replace"), keep_blank_values=True, max_num_fields=10)
         except ValueError:
-            raise Refused(400, "found more fields than the form has") from None
-        return {name: texts[-1] for name, texts in found.items()}
+            raise Refused(400, "too many form fields") from None
+        return {name: texts[-1] for name, texts in parsed.items()}
 
     def _set_cookie(
         self,
@@ -223,7 +240,8 @@ class LoginPages:
             name,
             value,
             max_age=max_age,
-            path=None,  # that of this page: it holds below any prefix, and nowhere else
+            # defaults to this page's directory, which limits the cookie to the console under any prefix
+            path=None,
             httponly=True,
             samesite=samesite,
             secure=request.url.scheme == "https",
@@ -231,17 +249,20 @@ class LoginPages:
 
 
 def to_login(request: Request) -> Response:
-    """From any page, and back to it afterwards."""
+    """Return a redirect to the login page that leads back to the requested page afterwards."""
     path = quote(request.scope["path"].removeprefix(request.scope.get("root_path", "")).lstrip("/"))
-    if request.headers.get("hx-request"):  # a part of a page: the page itself asks for the password
-        return Response("log in", 401, media_type="text/plain")
+    if request.headers.get("hx-request"):  # an htmx fragment: the page itself prompts for the password
+        return Response("login required", 401, media_type="text/plain")
     to = f"{path}?{request.url.query}" if request.url.query else path
     login = "../" * path.count("/") + "login"
     return RedirectResponse(f"{login}?to={quote(to, safe='')}" if to else login, 303)
 
 
 def _inside(to: str) -> str:
-    """An address of this console: it comes behind `./`, so that it cannot lead to another site."""
+    """Sanitise a redirect target.
+
+    The caller prefixes it with `./`, so that it cannot lead to another site.
+    """
     return "" if any(letter < " " for letter in to) else to.lstrip("/\\")
 
 
@@ -254,5 +275,5 @@ def _known(name: str, csrf: str) -> Response:
 
 
 def _refused(reply: Reply) -> Refused:
-    said: dict[str, Any] = msgspec.json.decode(reply.body)
-    return Refused(reply.code, str(said.get("detail") or said["title"]), headers=later_of(reply))
+    details: dict[str, Any] = msgspec.json.decode(reply.body)
+    return Refused(reply.code, str(details.get("detail") or details["title"]), headers=later_of(reply))

@@ -1,4 +1,4 @@
-"""Around every request: whom a proxy stands for, how many there may be, and what browsers are to refuse."""
+"""Middleware for every request: proxy headers, rate limiting and security headers."""
 
 from __future__ import annotations
 
@@ -22,7 +22,11 @@ _HEADERS: Final = (
     (b"cross-origin-opener-policy", b"same-origin"),
 )
 _ONLY_TLS: Final = (b"strict-transport-security", b"max-age=86400")
-"""Only with the site's own certificate: with a self-made one nobody could get past a browser's warning."""
+"""The HSTS header.
+
+It is sent only with a custom certificate: with a self-generated one, it would stop users from bypassing the
+browser's warning.
+"""
 
 
 def around(
@@ -32,7 +36,7 @@ def around(
     refuse: Callable[[Request, Exception], Awaitable[Response]],
     has_own_certificate: Callable[[], bool],
 ) -> ASGIApp:
-    """The application as browsers get it."""
+    """Wrap an ASGI application in the console's middleware."""
     rate = RequestRate()
 
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
@@ -41,14 +45,14 @@ def around(
                 present: list[Any] = list(message["headers"])
                 names = {name for name, _ in present}
                 more = (*_HEADERS, _ONLY_TLS) if has_own_certificate() else _HEADERS
-                message["headers"] = [*present, *(one for one in more if one[0] not in names)]
+                message["headers"] = [*present, *(header for header in more if header[0] not in names)]
             await send(message)
 
         proxies.apply(scope)
         peer = (scope.get("client") or ("", 0))[0]
         if scope["type"] == "http" and not rate.takes(peer, time.monotonic()):
-            refused = Refused(429, f"more than {PER_S:g} requests a second come from {peer}")
-            response = await refuse(Request(scope, receive), refused)
+            error = Refused(429, f"rate limit exceeded: more than {PER_S:g} requests per second from {peer}")
+            response = await refuse(Request(scope, receive), error)
             await response(scope, receive, send_more)
             return
         await app(scope, receive, send_more)

@@ -1,4 +1,6 @@
-"""What the console answers of the API by itself besides tags, for the description of the API."""
+"""Declares, for the OpenAPI document, the routes that the console serves itself (other than
+the tag routes).
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,7 @@ OWN_ROUTES: Final = (
         path="/history.csv",
         role=Role.VIEWER,
         handle=_elsewhere,
-        summary="Past values as a table for spreadsheets, in the plant's time, however many there are.",
+        summary="Export history as CSV in the plant's time zone, with no row limit.",
         query=HistoryRowsQuery,
     ),
     Route(
@@ -31,7 +33,7 @@ OWN_ROUTES: Final = (
         path="/certificate",
         role=Role.VIEWER,
         handle=_elsewhere,
-        summary="The certificate that browsers get; null without TLS.",
+        summary="Get the console's TLS certificate; null if TLS is disabled.",
         gives=CertificateInfo | None,
     ),
     Route(
@@ -39,7 +41,7 @@ OWN_ROUTES: Final = (
         path="/certificate",
         role=Role.ADMINISTRATOR,
         handle=_elsewhere,
-        summary="Use the site's own certificate from the next connection on.",
+        summary="Install a custom certificate for all new connections.",
         body=Upload,
         gives=CertificateInfo,
     ),
@@ -48,7 +50,7 @@ OWN_ROUTES: Final = (
         path="/certificate",
         role=Role.ADMINISTRATOR,
         handle=_elsewhere,
-        summary="Go back to the certificate that the console makes for itself.",
+        summary="Revert to the console's self-generated certificate.",
         gives=CertificateInfo,
     ),
 )

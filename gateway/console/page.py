@@ -20,7 +20,7 @@ from gateway.console.visitors import Visitor, peer_of
 
 _log = logging.getLogger("gateway.console")
 
-GLANCE_S: Final = 1.5  # how old an answer may be that several pages share
+GLANCE_S: Final = 1.5  # maximum age of a cached response that pages share
 # Limit (Console): Time for a feature to fill a panel, or to decide whether the System page lists its page.
 # Beyond: The page is shown without that part, and the error is logged.
 PART_TIMEOUT_S: Final = 20.0
@@ -29,7 +29,7 @@ _FAILED: Final = "The feature {} failed."
 _PAGE_ERRORS: Final = frozenset({401, 429, 503})  # these concern the whole page, not one panel
 
 Slot: TypeAlias = Literal["overview", "overview-figures", "tag-notices", "tag-details"]
-"""The places on the console's pages to which features can add."""
+"""The slots on the console's pages to which features can add panels."""
 
 
 class FilledPanel(msgspec.Struct, frozen=True):
@@ -41,7 +41,7 @@ class FilledPanel(msgspec.Struct, frozen=True):
 
 
 class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """One request for a page."""
+    """A request for a page, with the visitor and access to the gateway and the tag values."""
 
     request: Request
     visitor: Visitor
@@ -80,7 +80,7 @@ class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
             return False
 
     async def ask(self, method: str, path: str, *, query: str = "", body: bytes = b"") -> Reply:
-        """The gateway's answer to this visitor."""
+        """Send an API request to the gateway with this visitor's credentials, and return the reply."""
         return await self.gateway.ask(
             method,
             path,
@@ -92,58 +92,61 @@ class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     async def read(self, path: str, *, query: str = "") -> Any:
-        """What a route says, as plain data. Raises `Refused` where it refuses."""
+        """GET an API route and return the decoded JSON. Raises `Refused` if the request is rejected."""
         reply = await self.ask("GET", path, query=query)
-        found = msgspec.json.decode(reply.body)
+        decoded = msgspec.json.decode(reply.body)
         if reply.code >= 400:
-            reason = found.get("detail") or found.get("title", "")
+            reason = decoded.get("detail") or decoded.get("title", "")
             raise Refused(reply.code, reason, headers=later_of(reply))
-        return found
+        return decoded
 
     async def glance(self, path: str) -> Any:
-        """As `read`, where the answer is the same for everybody: however many look, it is asked for once."""
-        known, now = self.gateway.glances.get(path), time.monotonic()
-        if known is None or now - known[0] > GLANCE_S:
-            known = self.gateway.glances[path] = now, asyncio.ensure_future(self.read(path))
+        """Like `read`, but briefly cached and shared by all visitors.
+
+        Use it only for responses that are the same for everyone.
+        """
+        cached, now = self.gateway.glances.get(path), time.monotonic()
+        if cached is None or now - cached[0] > GLANCE_S:
+            cached = self.gateway.glances[path] = now, asyncio.ensure_future(self.read(path))
         try:
-            return await asyncio.shield(known[1])
+            return await asyncio.shield(cached[1])
         except (GatewayGone, Refused):
             self.gateway.glances.pop(path, None)
             raise
 
 
 Show: TypeAlias = Callable[[PageRequest], Awaitable[dict[str, Any]]]
-"""Returns the values for a template."""
+"""A coroutine function that returns the values for a template."""
 
 
 class SystemEntry(msgspec.Struct, frozen=True):
-    """The line of a page on the page System."""
+    """A page's entry on the System page."""
 
     title: str
     text: str
-    is_shown: Callable[[PageRequest], Awaitable[bool]] | None = None  # None: always
+    is_shown: Callable[[PageRequest], Awaitable[bool]] | None = None  # None: always listed
 
 
 class Page(msgspec.Struct, frozen=True, kw_only=True):
-    """One page. `template` and `scripts` are in the folders `templates` and `static` of its package."""
+    """A console page. `template` and `scripts` are in the `templates` and `static` folders of its package."""
 
     path: str
     template: str
     show: Show
     role: str = "viewer"
     menu: str = ""  # its title in the menu; empty: not in the menu
-    section: str = ""  # in the menu only if the configuration has this section
+    section: str = ""  # if set, the page is in the menu only if the configuration has this section
     system: SystemEntry | None = None
-    order: int = 45  # its position in the menu or on the page System
-    scripts: tuple[str, ...] = ()  # besides those of all pages
+    order: int = 45  # its position in the menu or on the System page
+    scripts: tuple[str, ...] = ()  # in addition to the scripts that all pages load
     makes_styles: bool = False  # its scripts create style elements
 
 
 class Panel(msgspec.Struct, frozen=True, kw_only=True):
     """A feature's part of one of the console's pages.
 
-    In the slot `overview`, the value `headline` is a sentence about a problem, and `advice` one that replaces
-    "Everything works."
+    In the `overview` slot, the value `headline` is a sentence about a problem, and `advice` is a sentence
+    that replaces "Everything works."
     """
 
     slot: Slot
@@ -171,5 +174,5 @@ def _ends_request(error: BaseException) -> bool:
 
 
 def later_of(reply: Reply) -> tuple[tuple[str, str], ...]:
-    """When to try again, where the gateway has said so."""
-    return tuple([one for one in reply.headers if one[0] == "Retry-After"])
+    """Return the Retry-After header of a reply, if it has one."""
+    return tuple([header for header in reply.headers if header[0] == "Retry-After"])

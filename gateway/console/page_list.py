@@ -1,4 +1,7 @@
-"""The console's own pages. A new one is a module in `pages`, a template and an entry here."""
+"""The list of the console's built-in pages.
+
+A new page needs a module in `pages`, a template and an entry here.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ from gateway.console.parts import Parts, collect
 
 @cache
 def all_parts() -> Parts:
-    """Return these pages together with those of the features."""
+    """Return the built-in pages together with the pages and panels of the features."""
     return collect(_PAGES)
 
 
@@ -80,7 +83,7 @@ _PAGES: Final = (
         template="logs.html",
         show=show_logs,
         role="engineer",
-        system=SystemEntry("Logs", "what the gateway says of its work"),
+        system=SystemEntry("Logs", "the gateway's log messages"),
         order=70,
     ),
     Page(
@@ -88,7 +91,7 @@ _PAGES: Final = (
         template="audit.html",
         show=show_audit,
         role="engineer",
-        system=SystemEntry("Audit", "who set a tag, acknowledged an alarm, changed a user"),
+        system=SystemEntry("Audit", "who wrote a tag, acknowledged an alarm or changed a user"),
         order=71,
     ),
     Page(
@@ -96,7 +99,7 @@ _PAGES: Final = (
         template="jobs.html",
         show=show_jobs,
         role="engineer",
-        system=SystemEntry("Jobs", "scans, imports and backups: under way, and what they found"),
+        system=SystemEntry("Jobs", "progress and results of scans, imports and backups"),
         order=72,
         scripts=("system.js",),
     ),
@@ -105,7 +108,7 @@ _PAGES: Final = (
         template="certificate.html",
         show=show_certificate,
         role="administrator",
-        system=SystemEntry("Certificate", "what browsers get, and the site's own"),
+        system=SystemEntry("Certificate", "view or replace the console's TLS certificate"),
         order=80,
         scripts=("certificate.js",),
     ),

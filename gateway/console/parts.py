@@ -23,21 +23,21 @@ FOLDERS: Final = ("templates", "static")
 
 
 class Parts(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything that the console shows."""
+    """The pages, panels and asset directories of the console and its features."""
 
-    pages: tuple[Page, ...]  # by `order`
+    pages: tuple[Page, ...]  # sorted by `order`
     routed: tuple[Page, ...]  # the same pages, in the order in which their paths are matched
     panels: tuple[tuple[str, Panel], ...]  # each with the name of its feature
-    packages: tuple[Path, ...]  # the directories that have the `FOLDERS`
-    errors: tuple[str, ...]  # why the pages of a feature are left out
+    packages: tuple[Path, ...]  # the directories that contain the `FOLDERS`
+    errors: tuple[str, ...]  # an error for each feature whose pages were skipped
 
 
 def collect(own_pages: Iterable[Page]) -> Parts:
-    """Add the parts of each feature to the console's pages. A feature whose parts fail is left out."""
+    """Add the parts of each feature to the console's pages. A feature whose parts fail to load is skipped."""
     pages, packages, errors = list(own_pages), [Path(__file__).parent], []
     own_count = len(pages)
     panels: list[tuple[str, Panel]] = []
-    taken = set(_names(pages, packages[0]))
+    used_names = set(_names(pages, packages[0]))
     for feature in features().usable:
         if not feature.declared.pages:
             continue
@@ -45,13 +45,15 @@ def collect(own_pages: Iterable[Page]) -> Parts:
             parts, directory = _load(feature)
             new_pages = [part for part in parts if isinstance(part, Page)]
             names = set(_names(new_pages, directory))
-            if clashes := names & taken:
-                raise PluginFault(f"feature {feature.name} has {min(clashes)}, which the console already has")
+            if clashes := names & used_names:
+                raise PluginFault(
+                    f"feature {feature.name} defines {min(clashes)}, which already exists in the console"
+                )
         except PluginFault as error:
-            _log.error("the pages of a feature are left out", extra={"reason": str(error)})
+            _log.error("cannot load the pages of a feature", extra={"reason": str(error)})
             errors.append(str(error))
             continue
-        taken |= names
+        used_names |= names
         pages += new_pages
         panels += [(feature.name, part) for part in parts if isinstance(part, Panel)]
         packages.append(directory)
@@ -67,16 +69,16 @@ def collect(own_pages: Iterable[Page]) -> Parts:
 
 
 def _load(feature: InstalledFeature) -> tuple[list[object], Path]:
-    where = f"feature {feature.name}"
-    parts = loaded(where, lambda: [part for name in feature.declared.pages for part in feature.load(name)])
+    owner = f"feature {feature.name}"
+    parts = loaded(owner, lambda: [part for name in feature.declared.pages for part in feature.load(name)])
     for part in parts:
         if not isinstance(part, Page | Panel):
-            raise PluginFault(f"{where} has {type(part).__name__} among its pages, expected a Page or Panel")
+            raise PluginFault(f"{owner} has {type(part).__name__} among its pages, expected a Page or Panel")
         try:
             _validate(part)
         except ValueError as error:
-            what = f"page {part.path!r}" if isinstance(part, Page) else f"panel {part.template!r}"
-            raise PluginFault(f"{where} has an invalid {what}: {error}") from error
+            description = f"page {part.path!r}" if isinstance(part, Page) else f"panel {part.template!r}"
+            raise PluginFault(f"{owner} has an invalid {description}: {error}") from error
     return parts, Path(next(iter(import_module(feature.package).__path__)))
 
 

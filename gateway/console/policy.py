@@ -1,10 +1,13 @@
-"""What browsers may load and run for a page: nothing from elsewhere, and nothing written into the page."""
+"""The Content Security Policy of the console's pages: no external resources and no inline code."""
 
 from __future__ import annotations
 
 
 def content_policy(*, style_nonce: str = "") -> str:
-    """With a nonce, scripts of the page may make styles: the editor does."""
+    """Return the Content-Security-Policy header.
+
+    A nonce lets scripts, such as the editor, create style elements.
+    """
     styles = f"style-src 'self' 'nonce-{style_nonce}'" if style_nonce else "style-src 'self'"
     return (
         f"default-src 'none'; script-src 'self'; {styles}; img-src 'self' data:; connect-src 'self'; "

@@ -1,4 +1,4 @@
-"""Proxies in front of the console: whom they stand for, and what they are believed."""
+"""Handles the headers of reverse proxies in front of the console."""
 
 from __future__ import annotations
 
@@ -14,19 +14,22 @@ _LOOPBACK: Final = (ipaddress.ip_network("127.0.0.0/8"), ipaddress.ip_network(":
 
 
 class Proxies:
-    """Those of this machine say for whom they ask; those of the configuration also who that is."""
+    """Decides which proxy headers to trust.
+
+    Proxies on this machine can forward the client's address. Configured proxies can also name the user.
+    """
 
     def __init__(self) -> None:
         self._trusted: tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...] = ()
         self._user_header = ""
 
     def use(self, settings: Settings) -> None:
-        """From now on."""
-        self._trusted = tuple([ipaddress.ip_network(one) for one in settings.proxy_addresses])
+        """Apply the proxy settings from the configuration."""
+        self._trusted = tuple([ipaddress.ip_network(address) for address in settings.proxy_addresses])
         self._user_header = settings.proxy_user_header
 
     def apply(self, scope: Scope) -> None:
-        """Put the browser's address, its scheme and its user where the console looks for them."""
+        """Copy the client's address, scheme and user name from trusted proxy headers into the ASGI scope."""
         peer = _address((scope.get("client") or ("", 0))[0])
         if peer is None:
             return
@@ -34,13 +37,13 @@ class Proxies:
         if not is_trusted and not any(peer in network for network in _LOOPBACK):
             return
         headers = Headers(scope=scope)
-        if behind := _address(headers.get("x-forwarded-for", "").rpartition(",")[2].strip()):
-            scope["client"] = (str(behind), 0)
+        if client_address := _address(headers.get("x-forwarded-for", "").rpartition(",")[2].strip()):
+            scope["client"] = (str(client_address), 0)
             scope["is_forwarded"] = True
         if headers.get("x-forwarded-proto") in {"http", "https"}:
             scope["scheme"] = headers["x-forwarded-proto"]
         if is_trusted and self._user_header:
-            named = headers.getlist(self._user_header)  # two: one of them came from the browser
+            named = headers.getlist(self._user_header)  # if there are two, one came from the browser
             scope["proxy_user"] = named[0].strip() if len(named) == 1 else ""
 
 

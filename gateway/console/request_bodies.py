@@ -23,12 +23,14 @@ ANONYMOUS_BYTES_MAX: Final = 20_000
 BODY_BYTES_MAX: Final = 16 << 20
 SMALL_BYTES_MAX: Final = 64 << 10  # this much of each body is read without waiting for the budget
 # Limit (Console): Received bytes of all API requests in progress, beyond the first 64 KiB of each body.
-# Beyond: Bodies wait at the sender. 16 MiB are reserved for the largest, so that it can always finish.
+# Beyond: Reading pauses until there is space. 16 MiB are reserved for the largest body, so that it can always
+# finish.
 BUDGET_BYTES: Final = 32 << 20
 # Limit (Console): Pause within the body of an API request.
 # Beyond: 408.
 PAUSE_S: Final = 30.0
-_START_S: Final = 1.0  # for the start of an oversized body, which only decides between 400 and 413
+# time to wait for the start of an oversized body, which only decides between 400 and 413
+_START_S: Final = 1.0
 OPEN_ROUTES: Final = frozenset(
     {
         "GET /entry",
@@ -49,7 +51,7 @@ class RequestBodies:
     """
 
     def __init__(self) -> None:
-        self._held: Final[dict[object, int]] = {}  # bytes that count, by request
+        self._held: Final[dict[object, int]] = {}  # bytes counted against the budget, by request
         self._released: Final = asyncio.Event()
 
     @contextlib.asynccontextmanager
@@ -69,16 +71,19 @@ class RequestBodies:
         """Wait until the budget allows a body to have `size` bytes."""
         if size <= SMALL_BYTES_MAX:
             return
-        wanted = {key: size - SMALL_BYTES_MAX}
-        while not _largest_can_finish(self._held | wanted):
+        reservation = {key: size - SMALL_BYTES_MAX}
+        while not _largest_can_finish(self._held | reservation):
             self._released.clear()
             await self._released.wait()
-        self._held.update(wanted)
+        self._held.update(reservation)
 
 
-def _largest_can_finish(held: dict[object, int]) -> bool:
-    """Without this reserve, incomplete bodies could fill the budget and wait for each other forever."""
-    return sum(held.values()) - max(held.values()) + BODY_BYTES_MAX <= BUDGET_BYTES
+def _largest_can_finish(sizes: dict[object, int]) -> bool:
+    """Return whether the budget leaves enough space for the largest body to reach the maximum size.
+
+    Without this reserve, incomplete bodies could fill the budget and wait for each other forever.
+    """
+    return sum(sizes.values()) - max(sizes.values()) + BODY_BYTES_MAX <= BUDGET_BYTES
 
 
 async def read_body(
@@ -95,7 +100,7 @@ async def read_body(
             async with asyncio.timeout(PAUSE_S):
                 part = await anext(stream, None)
         except TimeoutError:
-            raise Refused(408, f"the body of the request stopped for {PAUSE_S:g} s") from None
+            raise Refused(408, f"timed out reading the request body: no data for {PAUSE_S:g} s") from None
         if part is None:
             return bytes(body)
         _check_size(len(body) + len(part), bytes_max)
@@ -111,15 +116,15 @@ async def _read_anonymous(request: Request) -> bytes:
         await _check_nesting(request)
     try:
         return await read_body(request, ANONYMOUS_BYTES_MAX)
-    except Refused as refused:
-        if refused.problem.status != 413 or is_open:
+    except Refused as error:
+        if error.problem.status != 413 or is_open:
             raise
     # A page whose session has expired needs 401 to ask for the password and send the body again.
     raise Refused(401, "log in, or send the header `Authorization: Bearer TOKEN`")
 
 
 async def _check_nesting(request: Request) -> None:
-    """Refuse an oversized body with 400 if the part within the limit is already nested too deeply."""
+    """Reject an oversized body with 400 if the part within the limit is already nested too deeply."""
     start = b""
     with contextlib.suppress(TimeoutError, ClientDisconnect):
         async with asyncio.timeout(_START_S):
@@ -128,7 +133,8 @@ async def _check_nesting(request: Request) -> None:
                 if len(start) == ANONYMOUS_BYTES_MAX:
                     break
     try:
-        with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):  # it is truncated
+        # expected, because the JSON is truncated
+        with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
             msgspec.json.decode(start, type=msgspec.Raw)
     except RecursionError:
         raise Refused(400, NESTED_TOO_DEEPLY) from None
@@ -141,4 +147,6 @@ def _declared_size(request: Request) -> int:
 
 def _check_size(size: int, bytes_max: int) -> None:
     if size > bytes_max:
-        raise Refused(413, f"found over {bytes_max} bytes", expected=f"{bytes_max} at most")
+        raise Refused(
+            413, f"found a request body of more than {bytes_max} bytes", expected=f"at most {bytes_max}"
+        )

@@ -1,4 +1,4 @@
-"""So many requests a second from one address: a script in a loop costs others nothing."""
+"""Limits the request rate per client address, so that a looping script does not slow down other users."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.token_bucket import TokenBucket
 
 PER_S: Final = 200.0
-AT_ONCE: Final = 2000.0  # after a while without any
-ADDRESSES_MAX: Final = 1000  # the one that was quiet the longest is forgotten
+AT_ONCE: Final = 2000.0  # burst size after an idle period
+ADDRESSES_MAX: Final = 1000  # beyond this, the least recently used address is evicted
 
 
 class RequestRate:
-    """Time is an argument: running time, in s."""
+    """A token bucket for each client address. The caller passes the monotonic time in seconds."""
 
     def __init__(self) -> None:
         self._buckets: Final[dict[str, TokenBucket]] = {}  # least recently used first
 
     def takes(self, peer: str, now_s: float) -> bool:
-        """Whether one more is answered."""
+        """Count a request from `peer` and return whether it is within the limit."""
         address = network_of(peer)
         bucket = self._buckets.pop(address, None) or TokenBucket(per_s=PER_S, capacity=AT_ONCE)
         if len(self._buckets) >= ADDRESSES_MAX:

@@ -1,4 +1,4 @@
-"""The web server of the console: where the gateway's configuration wants it, anew when that changes."""
+"""The console's web server. It listens on the configured address and restarts when that changes."""
 
 from __future__ import annotations
 
@@ -26,11 +26,12 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.console")
 
 # Limit (Console): Connections, including open pages and TLS handshakes.
-# Beyond: An idle one is closed, first one without a login. If all are busy, the new one is refused.
+# Beyond: An idle connection is closed, preferably one without a login. If all are busy, the new one is
+# refused.
 CONNECTIONS_MAX: Final = 768
-FIRST_S: Final = 3.0  # for the gateway to say where the console is to listen; then it is as last time
-RETRY_S: Final = 2.0  # after it could not listen
-LOOK_EVERY_S: Final = 24 * 3600.0  # at the certificate
+FIRST_S: Final = 3.0  # time to wait for the gateway's settings at startup before using the saved ones
+RETRY_S: Final = 2.0  # delay before retrying after a failure to listen
+LOOK_EVERY_S: Final = 24 * 3600.0  # interval between certificate renewal checks
 DEFAULT: Final = Settings(listen="127.0.0.1:8081", has_tls=False)
 _FILE: Final = "settings.json"
 # Each TLS connection has a buffer of 256 KiB. From the heap, it would reuse resident pages that an earlier
@@ -39,10 +40,13 @@ _KEPT_BLOCK_BYTES: Final = 128 << 10
 
 
 class ConsoleServer:
-    """One process: `run` until a signal."""
+    """The console process. `run` serves until a stop signal arrives."""
 
     def __init__(self, gateway: Path, *, files: Path, listen: str = "") -> None:
-        """`gateway`: its socket. `files`: what the console keeps. `listen`: there, whatever is configured."""
+        """`gateway` is the path of the gateway's socket, and `files` is the console's data directory.
+
+        `listen` overrides the configured address.
+        """
         self._files: Final = files
         self._listen: Final = listen
         self._tls: Final = ServerTls(files)
@@ -51,12 +55,15 @@ class ConsoleServer:
         self._settings: Settings | None = None
         self._changed: Final = asyncio.Event()
         self._server: WebServer | None = None
-        self._url = ""  # where it listens now
-        self._fault = ""  # why it does not
+        self._url = ""  # the URL on which the console is listening
+        self._fault = ""  # the error, if the console cannot listen
         self._tls.changed = self._tell
 
     async def run(self) -> int:
-        """0 after SIGINT or SIGTERM. Raises `GatewayError` if it cannot listen at the start."""
+        """Serve until SIGINT or SIGTERM, then return 0.
+
+        Raises `GatewayError` if it cannot listen at startup.
+        """
         keep_blocks(_KEPT_BLOCK_BYTES)
         on_stop_signal(self._stop)
         link = self._app.gateway
@@ -79,19 +86,20 @@ class ConsoleServer:
             self._server.stop()
 
     def _told(self, settings: Settings) -> None:
-        """By the gateway: pages may have to be somewhere else now."""
+        """Apply settings from the gateway, and restart the listener if its settings have changed."""
         before, self._settings = self._settings, settings
         self._app.use(settings)
-        is_elsewhere = before is None or _place(before) != _place(settings)
-        if is_elsewhere:
+        listener_changed = before is None or _place(before) != _place(settings)
+        if listener_changed:
             self._remember(settings)
-            self._app.listens_since_ns = sys.maxsize  # what is open now leads to where it was
+            # the connections that are open now belong to the old listener
+            self._app.listens_since_ns = sys.maxsize
             self._changed.set()
             if self._server is not None:
                 self._server.stop()
 
     async def _serve(self, settings: Settings) -> None:
-        """Until it is to stop, or to be elsewhere."""
+        """Serve until the console stops or the listener's settings change."""
         host, port = _split(self._listen or settings.listen)
         try:
             listener = socket.create_server((host, port), family=_family(host), backlog=BACKLOG)
@@ -114,8 +122,8 @@ class ConsoleServer:
             ws_max_size=1 << 20,
         )
         gc.collect()
-        gc.freeze()  # what stays: the rest is little, and looked through often
-        gc.set_threshold(700, 4, 2)  # else hundreds of closed connections wait for it
+        gc.freeze()  # exclude long-lived objects, so that frequent collections are cheap
+        gc.set_threshold(700, 4, 2)  # collect often, or hundreds of closed connections stay in memory
         self._server = server
         self._app.listens_since_ns = time.monotonic_ns()
         self._url = _url(listener, has_tls=settings.has_tls)
@@ -127,20 +135,22 @@ class ConsoleServer:
         await server.serve(listener)
         self._server = None
 
-    async def _await_retry(self, fault: str) -> None:
+    async def _await_retry(self, message: str) -> None:
         """Report the failure, and keep running: the gateway may roll back to the previous address."""
         if not self._url:
             raise GatewayError(
-                f"the console {fault}; choose another address with `console: listen` or --listen"
+                f"the console {message}; choose another address with `console: listen` or --listen"
             )
-        if fault != self._fault:
-            _log.error("the console cannot listen", extra={"reason": fault})
-        self._fault, self._server = fault, None
+        if message != self._fault:
+            _log.error("the console cannot listen", extra={"reason": message})
+        self._fault, self._server = message, None
         self._tell()
         await wait_at_most(RETRY_S, self._changed)
 
     def _tell(self) -> None:
-        """Report to the gateway, which warns of a certificate that expires and of a full listener."""
+        """Report the console's state to the gateway, which warns about an expiring certificate or a full
+        listener.
+        """
         info = self._tls.info if self._url.startswith("https:") else None
         if self._url:
             load = None if self._server is None else self._server.load()
@@ -154,7 +164,7 @@ class ConsoleServer:
                 try:
                     await self._tls.prepare(self._settings.names)
                 except (NoCertificate, OSError) as error:
-                    _log.error("the certificate cannot be renewed", extra={"reason": str(error)})
+                    _log.error("cannot renew the certificate", extra={"reason": str(error)})
 
     def _remembered(self) -> Settings:
         try:
@@ -163,12 +173,12 @@ class ConsoleServer:
             return DEFAULT
 
     def _remember(self, settings: Settings) -> None:
-        """For a start while the gateway is away."""
+        """Save the settings for a later start while the gateway is unreachable."""
         try:
             self._files.mkdir(parents=True, exist_ok=True, mode=0o700)
             (self._files / _FILE).write_bytes(msgspec.json.encode(settings))
         except OSError as error:
-            _log.warning("the console's settings cannot be kept", extra={"reason": str(error)})
+            _log.warning("cannot save the console's settings", extra={"reason": str(error)})
 
 
 def _place(settings: Settings) -> tuple[object, ...]:
@@ -187,8 +197,8 @@ def _family(host: str) -> socket.AddressFamily:
 
 
 def _url(listener: socket.socket, *, has_tls: bool) -> str:
-    """For people: a name where it listens everywhere."""
+    """Return the listener's URL for display. A wildcard address is replaced by the host name."""
     host, port = listener.getsockname()[:2]
-    if host in {"0.0.0.0", "::"}:  # noqa: S104 - compared only
+    if host in {"0.0.0.0", "::"}:  # noqa: S104 - only compared, not bound
         host = socket.gethostname()
     return f"{'https' if has_tls else 'http'}://{f'[{host}]' if ':' in host else host}:{port}"

@@ -1,4 +1,7 @@
-"""Scripts, styles and pictures: compressed once, and kept by browsers, as their address changes with them."""
+"""Serves scripts, styles and images.
+
+They are compressed once, and browsers can cache them forever because their URLs contain a content hash.
+"""
 
 from __future__ import annotations
 
@@ -41,13 +44,13 @@ class StaticFiles:
             if kind.startswith("text/") or kind.endswith(("javascript", "json", "xml")):
                 kind += "; charset=utf-8"
             self._files[name] = _File(data, gzip.compress(data, 9, mtime=0), kind)
-        self.version: Final = digest.hexdigest()[:12]  # part of each address
+        self.version: Final = digest.hexdigest()[:12]  # content hash, part of every static URL
 
     async def serve(self, request: Request) -> Response:
-        """One file."""
+        """Serve one static file, compressed if the client accepts gzip."""
         file = self._files.get(request.path_params["name"])
         if file is None:
-            return Response("there is no such file", 404, media_type="text/plain")
+            return Response("file not found", 404, media_type="text/plain")
         headers = {"Cache-Control": _FOR_EVER, "Vary": "Accept-Encoding"}
         if "gzip" in request.headers.get("accept-encoding", ""):
             return Response(file.compressed, 200, {**headers, "Content-Encoding": "gzip"}, file.kind)

@@ -1,4 +1,4 @@
-"""Which tags somebody wants to see, and in which order: for the page and for the API."""
+"""Filters, sorts and paginates tags for the Tags page and the API."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import msgspec
 
 from gateway.api.management.tag_image import Row, TagImage
 
-ROWS_MAX: Final = 200  # in one answer, unless more are wanted
+ROWS_MAX: Final = 200  # default number of rows per response
 _LEVELS: Final = {"bad": 0, "uncertain": 1, "good": 2}
 _KEYS: Final[dict[str, Callable[[Row], Any]]] = {
     "name": lambda row: row.name,
@@ -19,43 +19,44 @@ _KEYS: Final[dict[str, Callable[[Row], Any]]] = {
 
 
 class TagQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """What stands behind `?` in an address."""
+    """Query parameters that filter, sort and paginate tags."""
 
-    find: str = ""  # words in the device, the tag, its description or its link: all of them
+    find: str = ""  # search terms; each must occur in the device, tag name, description or link
     device: str = ""
     link: str = ""
     only: Literal["", "faults", "writable"] = ""
-    sort: Literal["", "name", "quality", "time"] = ""  # else as in the configuration; worst and newest first
+    # default: configuration order; `quality`: worst first; `time`: newest first
+    sort: Literal["", "name", "quality", "time"] = ""
     first: Annotated[int, msgspec.Meta(ge=0)] = msgspec.field(default=0, name="from")
     limit: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = ROWS_MAX
 
 
 class TagPage(msgspec.Struct, frozen=True, kw_only=True):
-    """Some of the tags that fit."""
+    """One page of the tags that match a query."""
 
     rows: list[Row]
-    count: int  # that fit
+    count: int  # total number of matching tags
 
 
 def find_tags(image: TagImage, query: TagQuery) -> TagPage:
-    """By what the console knows now."""
+    """Return the requested page of the cached tags that match `query`."""
     if query == TagQuery(first=query.first, limit=query.limit):
         return TagPage(rows=list(image.rows(query.first, query.limit)), count=len(image))
-    words = query.find.lower().split()
-    rows = [row for row in image.rows() if _fits(row, query, words)]
+    terms = query.find.lower().split()
+    rows = [row for row in image.rows() if _fits(row, query, terms)]
     if query.sort:
         rows.sort(key=_KEYS[query.sort])
     return TagPage(rows=rows[query.first : query.first + query.limit], count=len(rows))
 
 
-def _fits(row: Row, query: TagQuery, words: list[str]) -> bool:
+def _fits(row: Row, query: TagQuery, terms: list[str]) -> bool:
     if query.only == "faults" and not row.quality:
         return False
     if query.only == "writable" and not row.tag.writable:
         return False
     if (query.device and row.group.device != query.device) or (query.link and row.group.link != query.link):
         return False
-    if not words:
+    if not terms:
         return True
     text = f"{row.name} {row.tag.description} {row.group.link}".lower()
-    return all(word in text for word in words)
+    return all(term in text for term in terms)

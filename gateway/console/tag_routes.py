@@ -1,4 +1,7 @@
-"""What the console answers of the API by itself, from its newest values: that costs the gateway nothing."""
+"""The tag routes of the API.
+
+The console serves them from its own cache, so they put no load on the gateway.
+"""
 
 from __future__ import annotations
 
@@ -19,15 +22,16 @@ from gateway.core.role import Role
 
 
 class TagView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One tag now. `value` is null where there is none: quality says why."""
+    """A tag with its current value. If there is no value, `value` is null and `quality` gives the reason."""
 
     name: str  # device/tag
-    number: int | msgspec.UnsetType = msgspec.UNSET  # always there: in the live stream, see `catalogue`
-    value: Any = msgspec.field(default=msgspec.UNSET)  # always there: null is a value
-    text: str = ""  # as pages show it
+    # always present; identifies the tag in the live stream, see `catalogue`
+    number: int | msgspec.UnsetType = msgspec.UNSET
+    value: Any = msgspec.field(default=msgspec.UNSET)  # always present, even if null
+    text: str = ""  # the value as the console displays it
     unit: str = ""
     quality: str = msgspec.field(default="")
-    time: int = 0  # of the value, in ms since 1970; 0: never read
+    time: int = 0  # timestamp of the value, in ms since 1970; 0 if never read
     description: str = ""
     type: str = ""
     link: str = ""
@@ -37,16 +41,16 @@ class TagView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class TagList(msgspec.Struct, frozen=True, kw_only=True):
-    """Some of the tags that fit. Ask with `from` for the next ones."""
+    """One page of the matching tags. Use `from` to request the next page."""
 
-    now: int  # the gateway's clock, in ms since 1970
-    count: int  # of all that fit
-    catalogue: int  # to which the numbers of tags belong; another configuration has another
+    now: int  # the gateway's time, in ms since 1970
+    count: int  # total number of matching tags
+    catalogue: int  # the catalogue that the tag numbers refer to; it changes with the configuration
     tags: list[TagView]
 
 
 class TagRoutes:
-    """`GET /tags`, `GET /tags/DEVICE/TAG`, and what to know of the WebSocket `/live`."""
+    """Serves `GET /tags` and `GET /tags/DEVICE/TAG`, and declares the `/live` WebSocket."""
 
     def __init__(self, image: TagImage) -> None:
         self._image: Final = image
@@ -56,7 +60,7 @@ class TagRoutes:
                 path="/tags",
                 role=Role.VIEWER,
                 handle=self._list,
-                summary="Tags with their newest values: searched, sorted, in pages.",
+                summary="List tags with their latest values, with search, sorting and pagination.",
                 query=TagQuery,
                 gives=TagList,
             ),
@@ -65,7 +69,7 @@ class TagRoutes:
                 path="/tags/{device}/{tag}",
                 role=Role.VIEWER,
                 handle=self._show,
-                summary="One tag with its newest value.",
+                summary="Get one tag with its latest value.",
                 gives=TagView,
             ),
             Route(
@@ -73,37 +77,37 @@ class TagRoutes:
                 path="/live",
                 role=Role.VIEWER,
                 handle=self._want_socket,
-                summary="A WebSocket with what changes of the tags, each second.",
+                summary="Open a WebSocket that sends tag changes every second.",
                 messages=(TabSubscription, TabUpdate),
             ),
         )
         self._router: Final = Router(self.routes)
 
     def serves(self, path: str) -> bool:
-        """Whether a path behind `/api/v1` is for these."""
+        """Return whether these routes handle `path`, which is relative to `/api/v1`."""
         return path in {"tags", "live"} or path.startswith("tags/")
 
     async def serve(self, request: HTTPConnection, visitor: Visitor | None) -> Response:
-        """As the gateway would."""
+        """Handle a request with the same authorisation and routing as the gateway's own API."""
         caller = Caller() if visitor is None else Caller(name=visitor.name, role=Role.of(visitor.role))
-        asked = Request(
+        api_request = Request(
             caller=caller,
             method=request.scope["method"],
             path=api_path(request),
             query=request.url.query,
         )
-        found = await self._router.answer(asked)
-        return Response(found.body, found.code, dict(found.headers), found.content_type)
+        response = await self._router.answer(api_request)
+        return Response(response.body, response.code, dict(response.headers), response.content_type)
 
     async def _list(self, request: Request) -> Answer:
         self._judge()
-        found = find_tags(self._image, request.fields(TagQuery))
+        page = find_tags(self._image, request.fields(TagQuery))
         return answer(
             TagList(
                 now=self._image.now_ms,
-                count=found.count,
+                count=page.count,
                 catalogue=0 if self._image.catalogue is None else self._image.catalogue.number,
-                tags=[view_of(row) for row in found.rows],
+                tags=[view_of(row) for row in page.rows],
             )
         )
 
@@ -116,18 +120,18 @@ class TagRoutes:
         return answer(view_of(row))
 
     async def _want_socket(self, _request: Request) -> Answer:
-        """`gateway.console.live` serves those who open one."""
+        """Reject a plain HTTP request to `/live` with 426. `gateway.console.live` serves the WebSocket."""
         headers = (("Upgrade", "websocket"), ("Connection", "Upgrade"))
         raise Refused(426, "expected a WebSocket, such as wss://GATEWAY:8443/api/v1/live", headers=headers)
 
     def _judge(self) -> None:
-        """An old value is never given as a live one."""
+        """Fail with 503 unless values are live, so that a stale value is never served as a current one."""
         if not self._image.is_live:
-            raise Refused(503, "the gateway does not tell any values now", headers=(("Retry-After", "2"),))
+            raise Refused(503, "no live values from the gateway", headers=(("Retry-After", "2"),))
 
 
 def view_of(row: Row) -> TagView:
-    """For programs."""
+    """Convert a row to its API representation."""
     tag = row.tag
     return TagView(
         name=row.name,

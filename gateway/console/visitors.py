@@ -1,4 +1,4 @@
-"""Who asks: the cookie of a session, or a token, judged by the gateway."""
+"""Identifies the user behind a request from a session cookie or token, which the gateway validates."""
 
 from __future__ import annotations
 
@@ -16,29 +16,32 @@ from gateway.api.request import Refused
 from gateway.api.web_connection import mark_authenticated
 from gateway.core.role import Role
 
-AGE_S: Final = 2.0  # for how long the gateway's word about a session is believed
+AGE_S: Final = 2.0  # how long the gateway's validation of a credential is cached
 KNOWN_MAX: Final = 1000
 
 
 class Visitor(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody who is logged in."""
+    """An authenticated user or client of the console."""
 
     name: str
     role: str
-    kind: str = "session"  # token, display, guest, proxy: as the gateway has it
+    kind: str = "session"  # or token, display, guest or proxy, as reported by the gateway
     credential: str
     proxy_user: str = ""
-    has_cookie: bool  # a browser says by itself who it is: what changes something needs `csrf` too
+    has_cookie: bool  # the browser sends the credential automatically, so changes also need `csrf`
     reads_documents: bool = False
-    csrf: str = ""  # what pages send with each change: no page of another site knows it
+    csrf: str = ""  # CSRF token that pages send with each change; other sites cannot know it
 
     def may(self, role: str) -> bool:
-        """Whether it is shown what needs this role. The gateway judges by itself."""
+        """Return whether the visitor has at least `role`.
+
+        This only controls what is shown; the gateway authorises requests itself.
+        """
         return Role.of(self.role) >= Role.of(role)
 
 
 class _Session(msgspec.Struct):
-    """What the gateway says of it."""
+    """The gateway's response to `GET /session`."""
 
     name: str
     role: str
@@ -47,7 +50,7 @@ class _Session(msgspec.Struct):
 
 
 class Visitors:
-    """Asks the gateway, and remembers its answer for a moment."""
+    """Authenticates requests through the gateway and caches the results briefly."""
 
     def __init__(self, gateway: GatewayLink, *, cookie: str) -> None:
         self._gateway: Final = gateway
@@ -56,7 +59,7 @@ class Visitors:
         self._secret: Final = secrets.token_bytes(32)
 
     async def find(self, connection: HTTPConnection) -> Visitor | None:
-        """None for somebody who is not logged in. Raises `GatewayGone`."""
+        """Return the authenticated visitor, or None if the client is not logged in. Raises `GatewayGone`."""
         visitor = await self._look_up(connection)
         if visitor is not None:
             mark_authenticated(connection.scope)
@@ -68,20 +71,20 @@ class Visitors:
         if not credential and not proxy_user:
             return None
         now = time.monotonic()
-        known = self._known.get((credential, proxy_user))
-        if known is not None and now - known[0] < AGE_S:
-            return known[1]
+        cached = self._known.get((credential, proxy_user))
+        if cached is not None and now - cached[0] < AGE_S:
+            return cached[1]
         reply = await self._gateway.ask(
             "GET", "/session", credential=credential, proxy_user=proxy_user, peer=peer_of(connection)
         )
         visitor = None
         if reply.code == 200:
-            said = msgspec.json.decode(reply.body, type=_Session)
+            session = msgspec.json.decode(reply.body, type=_Session)
             visitor = Visitor(
-                name=said.name,
-                role=said.role,
-                kind=said.kind,
-                reads_documents=said.reads_documents,
+                name=session.name,
+                role=session.role,
+                kind=session.kind,
+                reads_documents=session.reads_documents,
                 credential=credential,
                 proxy_user=proxy_user,
                 has_cookie=has_cookie,
@@ -93,48 +96,52 @@ class Visitors:
         return visitor
 
     def credential(self, connection: HTTPConnection) -> tuple[str, bool]:
-        """The secret, and whether a browser sent it by itself."""
+        """Return the request's credential, and whether it comes from the cookie instead of a bearer token."""
         scheme, _, token = connection.headers.get("authorization", "").partition(" ")
         if scheme.lower() == "bearer":
             return token.strip(), False
         return connection.cookies.get(self.cookie, ""), True
 
     def forget(self, credential: str) -> None:
-        """It was logged out."""
+        """Remove a credential from the cache, for example after a logout."""
         self._known.pop((credential, ""), None)
 
     def csrf(self, credential: str, proxy_user: str = "") -> str:
-        """What pages of this visitor send. That of a session holds after a restart of the console too."""
+        """Return the visitor's CSRF token. The token of a session stays valid when the console restarts."""
         key, text = (credential.encode(), "csrf") if credential else (self._secret, proxy_user)
         return hmac.new(key, text.encode(), hashlib.sha256).hexdigest()[:32]
 
 
 def check_csrf(request: HTTPConnection, visitor: Visitor | None) -> None:
-    """Refuses a change that another site has a browser ask for."""
+    """Reject a modifying request that comes from another site or lacks the CSRF token."""
     if not is_own_page(request):
-        raise Refused(403, "this was sent by a page of another site")
+        raise Refused(403, "cross-site request rejected")
     if visitor is not None and visitor.has_cookie and request.headers.get("x-csrf-token", "") != visitor.csrf:
-        reason = "expected the header X-CSRF-Token, as this console's own pages send it"
+        reason = "the X-CSRF-Token header is missing or invalid"
         raise Refused(403, reason, field="X-CSRF-Token")
 
 
 def peer_of(connection: HTTPConnection) -> str:
-    """The address at the other end."""
+    """Return the client's IP address, or an empty string if it is unknown."""
     return "" if connection.client is None else connection.client.host
 
 
 def api_path(connection: HTTPConnection) -> str:
-    """What stands behind `/api/v1`, as it was sent: a name in it may have a slash or a percent sign."""
+    """Return the undecoded path after `/api/v1`, because a name in it can contain a slash or a
+    percent sign.
+    """
     return "/" + str(connection.scope["raw_path"].decode("latin-1")).partition("/api/v1/")[2]
 
 
 def proxy_user_of(connection: HTTPConnection) -> str:
-    """Whom a trusted proxy names."""
+    """Return the user name that a trusted proxy supplied, or an empty string."""
     return str(connection.scope.get("proxy_user", ""))
 
 
 def is_own_page(connection: HTTPConnection) -> bool:
-    """Whether a browser says that the request comes from a page of this console, or no page at all."""
+    """Return whether the request's headers show that it comes from a page of this console, or from no page at
+    all.
+    """
     if connection.headers.get("sec-fetch-site", "same-origin") not in {"same-origin", "none"}:
         return False
     origin = connection.headers.get("origin")

@@ -1,4 +1,4 @@
-"""Sessions: one's own for everybody, all of them for administrators."""
+"""API routes for login sessions. Users manage their own sessions; administrators manage all sessions."""
 
 from __future__ import annotations
 
@@ -16,43 +16,43 @@ from gateway.core.role import Role
 
 
 class SessionLine(msgspec.Struct, frozen=True, kw_only=True):
-    """One login in one browser."""
+    """A login session of one user in one browser."""
 
     id: str
     user: str
     peer: str
     agent: str
-    begun_ms: int  # since 1970
-    idle_s: int  # since the last input
+    begun_ms: int  # login time, in ms since 1970
+    idle_s: int  # seconds since the user's last input
     is_locked: bool
-    is_this: bool  # the one that asks
+    is_this: bool  # true for the session that made this request
 
 
 class SessionsQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Whose sessions."""
+    """Query parameters that select which sessions to list."""
 
-    all: bool = False  # for administrators
+    all: bool = False  # list the sessions of all users; administrators only
 
 
 class SessionRoutes:
-    """`/sessions`."""
+    """The `/sessions` routes."""
 
     def __init__(self, sessions: Sessions, *, log: AccessLog, clock: Clock, save: Callable[[], None]) -> None:
-        """`save()`: sessions have changed."""
+        """`save` is called after the sessions have changed."""
         self._sessions: Final = sessions
         self._log: Final = log
         self._clock: Final = clock
         self._save: Final = save
 
     def routes(self) -> tuple[Route, ...]:
-        """Of sessions."""
+        """Return the routes that list and end sessions."""
         return (
             Route(
                 method="GET",
                 path="/sessions",
                 role=Role.VIEWER,
                 handle=self._list,
-                summary="Your sessions; `all=true` for those of everybody, which administrators may see.",
+                summary="List your sessions. Administrators can pass `all=true` to list those of all users.",
                 query=SessionsQuery,
                 gives=tuple[SessionLine, ...],
             ),
@@ -69,22 +69,22 @@ class SessionRoutes:
         caller, now_ns = request.caller, self._clock.monotonic_ns()
         is_all = request.fields(SessionsQuery).all
         if is_all and caller.role is not Role.ADMINISTRATOR:
-            raise Refused(403, "sessions of others are for administrators", expected="administrator")
+            raise Refused(403, "only administrators can list other users' sessions", expected="administrator")
         lines = [
             SessionLine(
-                id=one.id,
-                user=one.user,
-                peer=one.peer,
-                agent=one.agent,
-                begun_ms=one.begun_ns // 1_000_000,
-                idle_s=(now_ns - one.used_monotonic_ns) // 1_000_000_000,
-                is_locked=one.is_locked,
-                is_this=one.id == caller.session,
+                id=session.id,
+                user=session.user,
+                peer=session.peer,
+                agent=session.agent,
+                begun_ms=session.begun_ns // 1_000_000,
+                idle_s=(now_ns - session.used_monotonic_ns) // 1_000_000_000,
+                is_locked=session.is_locked,
+                is_this=session.id == caller.session,
             )
-            for one in self._sessions.listed()
-            if is_all or _is_own(caller, one)
+            for session in self._sessions.listed()
+            if is_all or _is_own(caller, session)
         ]
-        return answer(sorted(lines, key=lambda one: one.idle_s))
+        return answer(sorted(lines, key=lambda session: session.idle_s))
 
     async def _end(self, request: Request) -> Answer:
         caller, identity = request.caller, request.variables["id"]

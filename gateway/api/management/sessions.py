@@ -1,4 +1,4 @@
-"""Who is logged in to the console. A session ends by running time: a clock that is set changes nothing."""
+"""Console login sessions. Expiry uses the monotonic clock, so setting the system time has no effect."""
 
 from __future__ import annotations
 
@@ -21,26 +21,26 @@ _log = logging.getLogger("gateway.management")
 
 # Limit (Console): Login sessions.
 # Beyond: The least recently used session ends.
-SESSIONS_MAX: Final = 500  # the one that was used the longest ago goes
-SAVED_EVERY_NS: Final = 10 * 60_000_000_000  # so much running time may be given back by a crash
+SESSIONS_MAX: Final = 500  # beyond this, the least recently used session ends
+SAVED_EVERY_NS: Final = 10 * 60_000_000_000  # a crash can extend a session by at most this long
 
 
 class Session(msgspec.Struct, kw_only=True):
-    """One login of one user in one browser."""
+    """A login session of one user in one browser."""
 
-    id: str  # in lists: nobody can log in with it
+    id: str  # public identifier for session lists; cannot be used to log in
     user: str
-    key: str  # of the user's password at that time
+    key: str  # the user's password key at login; a new password invalidates the session
     peer: str
-    agent: str  # what the browser calls itself
-    begun_ns: int  # wall clock, for people
+    agent: str  # the browser's User-Agent
+    begun_ns: int  # wall-clock login time, for display
     begun_monotonic_ns: int
-    used_monotonic_ns: int  # the last input of its user
+    used_monotonic_ns: int  # time of the user's last input
     is_locked: bool = False
 
 
 class _StoredSession(msgspec.Struct, kw_only=True):
-    """A session in the file: ages instead of times, which mean nothing after a restart."""
+    """A session as stored on disk. It holds ages, because monotonic times are meaningless after a restart."""
 
     digest: bytes
     session: Session
@@ -53,7 +53,10 @@ class _File(msgspec.Struct, kw_only=True):
 
 
 class Sessions:
-    """By the digest of their secrets. Kept in the state, so that a restart ends none; no backup has them."""
+    """Session store, keyed by the digest of each session's secret.
+
+    Sessions are saved in the state directory, so they survive a restart. They are not included in backups.
+    """
 
     def __init__(self, clock: Clock, state: Path) -> None:
         self._clock: Final = clock
@@ -64,13 +67,15 @@ class Sessions:
         self.lock_ns = 30 * 60_000_000_000
         self.longest_ns = 12 * 3600_000_000_000
 
-    # Life
+    # Session lifecycle
 
     def begin(self, user: str, *, key: str, peer: str, agent: str) -> str:
-        """A new one; returns its secret, which is kept nowhere."""
+        """Create a session and return its secret, which is not stored."""
         secret, now_ns = secrets.token_urlsafe(32), self._clock.monotonic_ns()
         while len(self._sessions) >= SESSIONS_MAX:
-            del self._sessions[min(self._sessions, key=lambda one: self._sessions[one].used_monotonic_ns)]
+            del self._sessions[
+                min(self._sessions, key=lambda digest: self._sessions[digest].used_monotonic_ns)
+            ]
         self._sessions[_digest(secret)] = Session(
             id=secrets.token_hex(4),
             user=user,
@@ -84,27 +89,27 @@ class Sessions:
         return secret
 
     def find(self, secret: str) -> Session | None:
-        """The session with this secret; None where it has ended."""
+        """Return the session with this secret, or None if it has ended."""
         self._expire()
         return self._sessions.get(_digest(secret))
 
     def named(self, identity: str) -> Session | None:
-        """By its id."""
-        return next((one for one in self.listed() if one.id == identity), None)
+        """Return the session with this ID, or None."""
+        return next((session for session in self.listed() if session.id == identity), None)
 
     def use(self, identity: str) -> None:
-        """Its user is there."""
+        """Record user activity in a session, which resets its idle time."""
         session = self.named(identity)
         if session is not None:
             session.used_monotonic_ns = self._clock.monotonic_ns()
 
     def listed(self) -> Iterator[Session]:
-        """All that go on."""
+        """Yield all sessions that have not expired."""
         self._expire()
         yield from tuple(self._sessions.values())
 
     def end(self, identity: str) -> bool:
-        """Whether there was one of this id."""
+        """End the session with this ID. Return whether it existed."""
         for key, session in list(self._sessions.items()):
             if session.id == identity:
                 del self._sessions[key]
@@ -119,15 +124,15 @@ class Sessions:
             elif now_ns - session.used_monotonic_ns > self.lock_ns:
                 session.is_locked = True
 
-    # Browsers that their users have used before
+    # Browsers from which a user has logged in before
 
     def device_for(self, user: str) -> str:
-        """What a browser keeps to be known again."""
+        """Return a signed token that a browser stores so that it is recognised at the user's next login."""
         nonce = secrets.token_urlsafe(12)
         return f"{nonce}.{self._seal(user, nonce)}"
 
     def is_device_of(self, user: str, device: str) -> bool:
-        """Whether this user has come in from this browser before."""
+        """Return whether the token `device` proves that `user` has logged in from this browser before."""
         nonce, _, seal = device.partition(".")
         return bool(nonce) and hmac.compare_digest(self._seal(user, nonce), seal)
 
@@ -135,33 +140,35 @@ class Sessions:
         text = f"{nonce} {user}".encode(errors="replace")
         return hmac.new(self._device_key, text, hashlib.sha256).hexdigest()[:32]
 
-    # The file
+    # Persistence
 
     @property
     def is_unsaved_long(self) -> bool:
-        """Whether running times in the file are old."""
+        """Whether the session ages on disk are old enough to be saved again."""
         return bool(self._sessions) and self._clock.monotonic_ns() - self._saved_ns > SAVED_EVERY_NS
 
     def load(self) -> None:
-        """What was there before the restart. Blocks."""
+        """Load the sessions that were saved before the restart. Blocks."""
         try:
-            found = msgspec.json.decode(self._path.read_bytes(), type=_File)
+            contents = msgspec.json.decode(self._path.read_bytes(), type=_File)
         except FileNotFoundError:
             return
         except (OSError, msgspec.MsgspecError) as error:
-            _log.warning("everybody has to log in again", extra={"fault": f"{self._path}: {error}"})
+            _log.warning(
+                "cannot load sessions: all users must log in again", extra={"fault": f"{self._path}: {error}"}
+            )
             return
         now_ns = self._clock.monotonic_ns()
-        self._device_key = found.device_key
-        for one in found.sessions:
-            one.session.begun_monotonic_ns = now_ns - one.session.begun_monotonic_ns
-            one.session.used_monotonic_ns = now_ns - one.session.used_monotonic_ns
-            self._sessions[one.digest] = one.session
+        self._device_key = contents.device_key
+        for stored in contents.sessions:
+            stored.session.begun_monotonic_ns = now_ns - stored.session.begun_monotonic_ns
+            stored.session.used_monotonic_ns = now_ns - stored.session.used_monotonic_ns
+            self._sessions[stored.digest] = stored.session
 
     def encoded(self) -> bytes:
-        """The file as it is to be now."""
+        """Serialise the current sessions for the sessions file."""
         now_ns = self._saved_ns = self._clock.monotonic_ns()
-        kept = [
+        stored = [
             _StoredSession(
                 digest=digest,
                 session=msgspec.structs.replace(
@@ -172,14 +179,20 @@ class Sessions:
             )
             for digest, session in self._sessions.items()
         ]
-        return msgspec.json.encode(_File(device_key=self._device_key, sessions=kept))
+        return msgspec.json.encode(_File(device_key=self._device_key, sessions=stored))
 
     def write(self, data: bytes) -> None:
-        """What `encoded` gave. Blocks. Where it cannot be, a restart ends sessions, and nothing else."""
+        """Write the output of `encoded` to disk. Blocks.
+
+        A failure is only logged: its sole effect is that a restart ends sessions.
+        """
         try:
             replace_file(RealFileSystem(), self._path, data, mode=0o600)
         except OSError as error:
-            _log.warning("sessions will end with a restart", extra={"fault": f"{self._path}: {error}"})
+            _log.warning(
+                "cannot save sessions: they will end at the next restart",
+                extra={"fault": f"{self._path}: {error}"},
+            )
 
 
 def _digest(secret: str) -> bytes:

@@ -1,4 +1,4 @@
-"""`/about`: the versions and licences of everything that runs here."""
+"""The `/about` route: versions and licences of the gateway and its installed packages."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from gateway.pipeline.status.own_version import own_version
 
 
 class Component(msgspec.Struct, frozen=True, kw_only=True):
-    """Something that is delivered with the gateway."""
+    """A third-party package that is shipped with the gateway."""
 
     name: str
     version: str
@@ -24,7 +24,7 @@ class Component(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SystemInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """What runs here."""
+    """Versions of the gateway, Python, the operating system and the installed packages."""
 
     version: str
     python: str
@@ -44,19 +44,19 @@ def about_route(worker: Worker) -> Route:
         path="/about",
         role=Role.VIEWER,
         handle=show,
-        summary="Versions and licences of everything that runs here.",
+        summary="Get the versions and licences of the gateway and its components.",
         gives=SystemInfo,
     )
 
 
 def about() -> SystemInfo:
-    """Reads the packages' own files."""
+    """Collect version and licence information from the metadata files of the installed packages."""
     components = []
-    for one in distributions():
-        fields = one.metadata
+    for distribution in distributions():
+        fields = distribution.metadata
         name = fields["Name"]
         if name and name != "edge-gateway":
-            components.append(Component(name=name, version=one.version, licence=_licence(fields)))
+            components.append(Component(name=name, version=distribution.version, licence=_licence(fields)))
     return SystemInfo(
         version=own_version(),
         python=platform.python_version(),
@@ -67,7 +67,9 @@ def about() -> SystemInfo:
 
 
 def _licence(fields: Any) -> str:
-    """An SPDX expression where there is one; else the first line, or what the classifiers say."""
+    """Return a package's licence: its SPDX expression, else its classifiers, else the first line of
+    `License`.
+    """
     if expression := fields.get("License-Expression"):
         return str(expression)
     classifiers = [

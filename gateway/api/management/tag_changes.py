@@ -1,4 +1,4 @@
-"""`GET /changes`: who wrote to a tag, substituted its value or let go of it, from the audit files."""
+"""`GET /changes`: who wrote to a tag, substituted its value or released it, read from the audit logs."""
 
 from __future__ import annotations
 
@@ -17,48 +17,48 @@ from gateway.pipeline.commands.audit import AuditLine, InterventionLine
 
 
 class ChangesQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Of one tag, or of all."""
+    """Query parameters that select the changes of one tag or of all tags."""
 
-    tag: str = ""  # device/tag
+    tag: str = ""  # device/tag; empty for all tags
     limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 20
 
 
 class TagChange(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One thing that somebody did to a tag."""
+    """A write to a tag, or a manual intervention on it."""
 
     time: str
-    by: str  # a person's name; `uplink:cloud`, `http:hmi` … for programs
+    by: str  # user name, or `uplink:cloud`, `http:hmi` … for programs
     tag: str
-    did: str  # wrote, substituted, out-of-service, inhibited, released from …
+    did: str  # the action: wrote, substituted, out-of-service, inhibited, released from …
     value: Any = None
-    outcome: str = ""  # of a command
+    outcome: str = ""  # result of the command, for writes
     reason: str = ""
     until: str = ""
 
 
 class TagChanges(msgspec.Struct, frozen=True, kw_only=True):
-    """Newest first."""
+    """A list of tag changes, newest first."""
 
     changes: list[TagChange]
 
 
 class ChangeLog:
-    """Reads what the audit has written."""
+    """Reads tag changes from the audit logs."""
 
     def __init__(self, state: Path, worker: Worker) -> None:
-        """`state`: of the gateway. `worker`: the thread that reads."""
+        """`state` is the gateway's state directory. `worker` is the thread that reads the files."""
         self._directory: Final = state / "audit"
         self._worker: Final = worker
 
     def routes(self) -> tuple[Route, ...]:
-        """Of changes."""
+        """Return the `/changes` route."""
         return (
             Route(
                 method="GET",
                 path="/changes",
                 role=Role.VIEWER,
                 handle=self._list,
-                summary="Who wrote to tags, substituted or blocked them. Newest first.",
+                summary="List who wrote to, substituted or blocked tags, newest first.",
                 query=ChangesQuery,
                 gives=TagChanges,
             ),
@@ -69,13 +69,13 @@ class ChangeLog:
         return answer(await self._worker.run(lambda: self.find(query.tag, query.limit)))
 
     def find(self, tag: str, limit: int) -> TagChanges:
-        """Blocks."""
-        found = [*self._commands(tag, limit), *self._interventions(tag, limit)]
-        found.sort(key=lambda change: change.time, reverse=True)
-        return TagChanges(changes=found[:limit])
+        """Return the newest `limit` changes of `tag`, or of all tags if it is empty. Blocks."""
+        changes = [*self._commands(tag, limit), *self._interventions(tag, limit)]
+        changes.sort(key=lambda change: change.time, reverse=True)
+        return TagChanges(changes=changes[:limit])
 
     def _commands(self, tag: str, limit: int) -> Iterator[TagChange]:
-        seen: set[tuple[str, str]] = set()  # the newest line of a command says what became of it
+        seen: set[tuple[str, str]] = set()  # the newest record of a command has its outcome
         for line in self._lines("commands", f'"target":{_quoted(tag)}' if tag else "", AuditLine):
             if line.step or (line.issuer, line.id) in seen:
                 continue
@@ -105,13 +105,13 @@ class ChangeLog:
                 until=line.until or "",
             )
 
-    def _lines(self, series: str, having: str, kind: Callable[..., Any]) -> Iterator[Any]:
-        """Newest first."""
+    def _lines(self, series: str, substring: str, kind: Callable[..., Any]) -> Iterator[Any]:
+        """Yield the records of an audit log that contain the text `substring`, newest first."""
         for text in newest_lines(self._directory, series):
-            if having.encode() in text:
+            if substring.encode() in text:
                 try:
                     yield msgspec.json.decode(text, type=kind)
-                except msgspec.MsgspecError:  # `gateway` says so when it starts
+                except msgspec.MsgspecError:  # `gateway` reports damaged records at startup
                     continue
 
 

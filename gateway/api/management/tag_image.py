@@ -1,4 +1,7 @@
-"""All tags with their newest values, as the gateway told them: what pages and browsers are served from."""
+"""The console's cache of the latest value of every tag, as received from the gateway.
+
+Pages and live connections are served from this cache.
+"""
 
 from __future__ import annotations
 
@@ -14,48 +17,48 @@ from gateway.api.management.wire import Catalogue, ChangedGroup, Changes, GroupI
 from gateway.core.quality import BAD, NOT_YET_READ, describe, is_bad, is_good
 from gateway.core.single import shortest_floats
 
-SILENT_MS: Final = 2000  # a group that was not read for longer shows since when
+SILENT_MS: Final = 2000  # a group that has not been read for longer than this is shown as stale, with its age
 
 
 class Row(msgspec.Struct, frozen=True):
-    """One tag with its value now."""
+    """A tag with its current value."""
 
-    number: int  # in pages and in the live stream
+    number: int  # identifies the tag in pages and in the live stream
     group_number: int
     group: GroupInfo
     tag: TagInfo
     value: PlainValue
     quality: int
-    time_ms: int  # 0: never read
+    time_ms: int  # timestamp of the value; 0 if the tag was never read
 
     @property
     def name(self) -> str:
-        """`device/tag`."""
+        """The full tag name, `device/tag`."""
         return f"{self.group.device}/{self.tag.name}"
 
     @property
     def quality_text(self) -> str:
-        """In words."""
+        """The quality as human-readable text."""
         return describe(self.quality)
 
     @property
     def level(self) -> str:
-        """good, uncertain or bad."""
+        """The quality class: good, uncertain or bad."""
         return "bad" if is_bad(self.quality) else "good" if is_good(self.quality) else "uncertain"
 
     @property
     def is_number(self) -> bool:
-        """Whether a line of its values says something."""
+        """Whether the tag is numeric, so that its values can be plotted."""
         return self.tag.type not in {"string", "bytes", "structure"} and not self.tag.labels
 
     @property
     def text(self) -> str:
-        """The value for people."""
+        """The value formatted for display."""
         return shown(self.tag, self.value)
 
 
 class _Values:
-    """Of one group, by column."""
+    """The latest values of one tag group, indexed by column."""
 
     __slots__ = (
         "changed", "first", "group", "latest", "qualities", "read_ms", "silence", "silent_since_ms",
@@ -65,23 +68,24 @@ class _Values:
     def __init__(self, group: GroupInfo, first: int) -> None:
         count = len(group.tags)
         self.group: Final = group
-        self.first: Final = first  # number of its first tag
+        self.first: Final = first  # number of the group's first tag
         self.read_ms = 0
         self.values: list[PlainValue] = [None] * count
         self.qualities = [BAD | NOT_YET_READ] * count
-        self.times_ms: list[int | None] = [None] * count  # where they have their own
-        self.changed = [0] * count  # in which change
-        self.latest = 0  # of them
-        self.silent_since_ms = -1  # when it was read last, where that is long ago; 0: never; -1: it is not
-        self.silence = 0  # in which change that changed
+        self.times_ms: list[int | None] = [None] * count  # timestamps of values that have their own
+        self.changed = [0] * count  # for each tag, the number of the update that last changed it
+        self.latest = 0  # number of the last update to this group
+        # time of the last read if the group is stale; 0 if never read; -1 if not stale
+        self.silent_since_ms = -1
+        self.silence = 0  # number of the update in which staleness last changed
 
-    def take(self, found: ChangedGroup, change: int) -> None:
-        """What the gateway says."""
-        self.read_ms = found.read_ms
+    def take(self, update: ChangedGroup, change: int) -> None:
+        """Apply an update from the gateway. `change` is its sequence number."""
+        self.read_ms = update.read_ms
         self.latest = change
-        columns = range(len(self.values)) if found.columns is None else found.columns
-        quality, times = found.quality, found.times_ms
-        new = shortest_floats(found.values)
+        columns = range(len(self.values)) if update.columns is None else update.columns
+        quality, times = update.quality, update.times_ms
+        new = shortest_floats(update.values)
         for row, column in enumerate(columns):
             self.values[column] = new[row]
             self.qualities[column] = quality[row] if isinstance(quality, list) else quality
@@ -89,7 +93,7 @@ class _Values:
             self.changed[column] = change
 
     def row(self, group_number: int, column: int) -> Row:
-        """One of its tags."""
+        """Return the row for one tag of this group."""
         return Row(
             self.first + column,
             group_number,
@@ -101,14 +105,14 @@ class _Values:
         )
 
     def listen(self, now_ms: int, change: int) -> None:
-        """Whether it is silent by now."""
+        """Record whether the group has become stale, or is being read again."""
         since_ms = self.read_ms if now_ms - self.read_ms > SILENT_MS else -1
         if since_ms != self.silent_since_ms:
             self.silent_since_ms, self.silence = since_ms, change
 
 
 class TagImage:
-    """The newest of everything. `change` counts what the gateway has told."""
+    """The latest value of every tag. `change` counts the updates received from the gateway."""
 
     def __init__(self) -> None:
         self.catalogue: Catalogue | None = None
@@ -124,7 +128,7 @@ class TagImage:
         return len(self._numbers)
 
     def use(self, catalogue: Catalogue) -> None:
-        """Other tags: their values come next."""
+        """Switch to a new tag catalogue and clear all values until the next update."""
         self.catalogue, self._values, self._numbers = catalogue, [], {}
         first = 0
         for group in catalogue.groups:
@@ -135,52 +139,55 @@ class TagImage:
         self.recent.clear(first)
 
     def take(self, changes: Changes) -> None:
-        """Of the same catalogue."""
+        """Apply an update, which must refer to the current catalogue."""
         self.change += 1
         self.now_ms, self.is_synchronised, self.is_live = changes.now_ms, changes.is_synchronised, True
-        for found in changes.groups:
-            self._values[found.number].take(found, self.change)
+        for group in changes.groups:
+            self._values[group.number].take(group, self.change)
         for values in self._values:
             values.listen(self.now_ms, self.change)
         if self.recent.is_due(self.now_ms):
-            self.recent.note(self.now_ms, [one for values in self._values for one in values.values])
+            self.recent.note(self.now_ms, [value for values in self._values for value in values.values])
 
     def find(self, name: str) -> Row | None:
-        """By `device/tag`."""
+        """Return the row for the tag named `device/tag`, or None."""
         number = self._numbers.get(name)
         if number is None:
             return None
         return self.row(number)
 
     def row(self, number: int) -> Row:
-        """One of them."""
+        """Return the row for the tag with this number."""
         group_number = bisect_right(self._values, number, key=attrgetter("first")) - 1
         values = self._values[group_number]
         return values.row(group_number, number - values.first)
 
-    def match(self, wanted: Callable[[str], bool]) -> list[int]:
-        """Numbers of those whose `device/tag` is wanted."""
-        return [number for name, number in self._numbers.items() if wanted(name)]
+    def match(self, predicate: Callable[[str], bool]) -> list[int]:
+        """Return the numbers of the tags whose `device/tag` name satisfies the predicate."""
+        return [number for name, number in self._numbers.items() if predicate(name)]
 
     def changed_since(self, change: int) -> Iterator[int]:
-        """Numbers of those that are newer than that change."""
+        """Yield the numbers of the tags that have changed since update `change`."""
         for values in self._values:
             if values.latest > change:
                 yield from (values.first + column for column, at in enumerate(values.changed) if at > change)
 
     def rows(self, first: int = 0, count: int | None = None) -> Iterator[Row]:
-        """So many from a number on, or all."""
+        """Yield `count` rows starting at tag number `first`, or all remaining rows if `count` is None."""
         end = len(self) if count is None else first + count
         for group_number, values in enumerate(self._values):
-            begin = max(first - values.first, 0)
-            for column in range(begin, min(end - values.first, len(values.values))):
+            start = max(first - values.first, 0)
+            for column in range(start, min(end - values.first, len(values.values))):
                 yield values.row(group_number, column)
 
     def since(
         self, change: int, numbers: frozenset[int] | None
     ) -> tuple[list[PlainValue], list[int], list[int]]:
-        """What is newer than that change: number and value in turns; number, quality; number, age in ms."""
-        found: list[PlainValue] = []
+        """Return the values, qualities and ages (in ms) of the tags that have changed since update `change`.
+
+        Each is a flat list in which a tag number alternates with its data.
+        """
+        changed_values: list[PlainValue] = []
         qualities: list[int] = []
         ages: list[int] = []
         for values in self._values:
@@ -190,31 +197,32 @@ class TagImage:
             for column, changed in enumerate(values.changed):
                 if changed <= change or (numbers is not None and first + column not in numbers):
                     continue
-                found += first + column, values.values[column]
+                changed_values += first + column, values.values[column]
                 if values.qualities[column]:
                     qualities += first + column, values.qualities[column]
                 if (time_ms := values.times_ms[column]) is not None:
                     ages += first + column, self.now_ms - time_ms
-        return found, qualities, ages
+        return changed_values, qualities, ages
 
     def silences(self, change: int, numbers: frozenset[int] | None) -> list[int]:
-        """Number of a group, and for how many ms it was not read: where that is new since the change.
+        """Return the groups whose staleness has changed since update `change`.
 
-        -1: never. 0: it is read again.
+        In the flat list, a group number alternates with the ms since its last read: -1 if it was never read,
+        0 if it is being read again.
         """
-        found: list[int] = []
+        result: list[int] = []
         for number, values in enumerate(self._values):
             if values.silence <= change or (not change and values.silent_since_ms < 0):
                 continue
             columns = range(values.first, values.first + len(values.values))
             if numbers is None or not numbers.isdisjoint(columns):
                 since_ms = values.silent_since_ms
-                found += number, 0 if since_ms < 0 else self.now_ms - since_ms if since_ms else -1
-        return found
+                result += number, 0 if since_ms < 0 else self.now_ms - since_ms if since_ms else -1
+        return result
 
 
 def shown(tag: TagInfo, value: PlainValue) -> str:
-    """As people read it: with its text where it has one, as fine as its deadband."""
+    """Format a value for display, using its label if it has one, else the precision of the tag's deadband."""
     if value is None:
         return "-"
     if isinstance(value, bool):

@@ -27,6 +27,8 @@ async def revoke_feature_tokens(
                 await feature.load(feature.declared.revoke)(state, created_by=creator, by=by)
             except GatewayError as error:
                 warnings.append(str(error))
-            except Exception as error:  # noqa: BLE001 - the other features still revoke theirs
-                warnings.append(f"feature {feature.name} cannot revoke: {type(error).__name__}: {error}")
+            except Exception as error:  # noqa: BLE001 - the other features must still revoke their tokens
+                warnings.append(
+                    f"feature {feature.name} cannot revoke its tokens: {type(error).__name__}: {error}"
+                )
     return warnings

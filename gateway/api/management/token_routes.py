@@ -1,4 +1,4 @@
-"""Tokens, for administrators."""
+"""API routes with which administrators manage API tokens."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _DAY_NS: Final = 86_400_000_000_000
 
 
 class TokenView(msgspec.Struct, frozen=True, kw_only=True):
-    """One token. `token` itself comes once, when it is made."""
+    """An API token. The secret, `token`, is returned only once, when the token is created."""
 
     name: str
     role: str
@@ -40,17 +40,18 @@ class TokenView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NewToken(msgspec.Struct, frozen=True, kw_only=True):
-    """For a program, or with `opens_pages` for a display on a wall, which only looks."""
+    """A token to create: for a program or, with `opens_pages`, for a read-only wall display."""
 
     name: str
     role: RoleWord = "viewer"
-    days: Annotated[int, msgspec.Meta(ge=1, le=3650)] | None = 365  # null: until somebody removes it
+    # lifetime; null: valid until it is removed
+    days: Annotated[int, msgspec.Meta(ge=1, le=3650)] | None = 365
     opens_pages: bool = False
-    reads_documents: bool = False  # may look at the content of documents, which no role includes
+    reads_documents: bool = False  # permission to view document content, which no role includes
 
 
 class TokenRoutes:
-    """`/tokens`."""
+    """The `/tokens` routes."""
 
     def __init__(self, tokens: Tokens, *, log: AccessLog, clock: Clock, worker: Worker) -> None:
         self._tokens: Final = tokens
@@ -59,14 +60,14 @@ class TokenRoutes:
         self._worker: Final = worker
 
     def routes(self) -> tuple[Route, ...]:
-        """Of tokens."""
+        """Return the routes that list, create and remove tokens."""
         return (
             Route(
                 method="GET",
                 path="/tokens",
                 role=Role.ADMINISTRATOR,
                 handle=self._list,
-                summary="All tokens, without their secrets.",
+                summary="List all tokens, without their secrets.",
                 gives=tuple[TokenView, ...],
             ),
             Route(
@@ -74,7 +75,7 @@ class TokenRoutes:
                 path="/tokens",
                 role=Role.ADMINISTRATOR,
                 handle=self._add,
-                summary="Make a token. It is shown this once.",
+                summary="Create a token. Its secret is returned only once.",
                 body=NewToken,
                 gives=TokenView,
             ),
@@ -99,14 +100,16 @@ class TokenRoutes:
                 400, f"found {name!r:.100} as a name", field="name", expected=f"1 to {NAME_MAX} characters"
             )
         if new.opens_pages and role is not Role.VIEWER:
-            raise Refused(400, "a display only looks", field="role", found=new.role, expected="viewer")
+            raise Refused(
+                400, "a display token is read-only", field="role", found=new.role, expected="viewer"
+            )
         if new.opens_pages and new.reads_documents:
-            reason = "a display has nobody in front of it whom the audit could name"
+            reason = "a display token cannot read documents: the audit log could not name the reader"
             raise Refused(400, reason, field="reads_documents", found="true", expected="false")
         if name in tokens.named:
-            raise Refused(409, f"there is a token {name} already: remove it first")
+            raise Refused(409, f"token {name} already exists: remove it first")
         if len(tokens.named) >= TOKENS_MAX:
-            raise Refused(409, f"there are {TOKENS_MAX} tokens already")
+            raise Refused(409, f"too many tokens: the limit is {TOKENS_MAX}")
         ends_ns = None if new.days is None else self._clock.wall_ns() + new.days * _DAY_NS
         also = ", reads documents" if new.reads_documents else ""
         owner: str | None = caller.name

@@ -1,4 +1,4 @@
-"""Tokens: programs and wall displays come in with them, without a password."""
+"""API tokens, with which programs and wall displays authenticate without a password."""
 
 from __future__ import annotations
 
@@ -20,23 +20,24 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import TOKENS
 from gateway.disk.whole import give_to_owner, replace_file
 
-PREFIX: Final = "gwt_"  # by which people, and programs that look for secrets in texts, know one
+PREFIX: Final = "gwt_"  # lets users and secret scanners recognise a token
 TOKENS_MAX: Final = 500
 USED_SAVED_EVERY_NS: Final = 10 * 60_000_000_000
 
 
 class Token(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """One program, or one display."""
+    """The stored record of an API token for one program or wall display."""
 
-    digest: str  # SHA-256; the token itself is kept nowhere
+    digest: str  # SHA-256 of the token; the token itself is not stored
     role: str
-    opens_pages: bool = False  # for a display: its address opens the console without a login
-    is_guest: bool = False  # with `opens_pages`: no display, but somebody who tries the demo, as a viewer may
+    opens_pages: bool = False  # for a wall display: its URL opens the console without a login
+    is_guest: bool = False  # with `opens_pages`: a demo guest with a viewer's rights, not a display
     reads_documents: bool = False
     made_ns: int
     made_by: str
-    owner: str | None = None  # the user who made it, also through another token; None: not recorded
-    ends_ns: int | None = None  # wall clock
+    # the user who created it, directly or through another token; None if not recorded
+    owner: str | None = None
+    ends_ns: int | None = None  # wall-clock expiry time; None if it never expires
     used_ns: int = 0
     used_from: str = ""
 
@@ -47,20 +48,21 @@ class _File(msgspec.Struct, kw_only=True):
 
 
 class Tokens:
-    """By name. `gateway user` changes the file too."""
+    """Token store, keyed by token name. The `gateway user` command also modifies its file."""
 
     def __init__(self, clock: Clock, state: Path) -> None:
         self._clock: Final = clock
         self._path: Final = state / TOKENS
         self._lock: Final = threading.Lock()
-        self._names: dict[str, str] = {}  # by digest
+        self._names: dict[str, str] = {}  # token names by digest
         self._saved_ns = clock.monotonic_ns()
         self._is_unsaved = False
-        self._stamp: tuple[int, int, int] | None = None  # of the file that was read
+        # inode, mtime and size of the file when it was last read
+        self._stamp: tuple[int, int, int] | None = None
         self.named: dict[str, Token] = {}
 
     def find(self, text: str) -> tuple[str, Token] | None:
-        """Name and token; None where there is none, or not any more."""
+        """Return the name and record of the token `text`, or None if it is unknown or has expired."""
         digest = hashlib.sha256(text.encode(errors="replace")).hexdigest()
         name = self._names.get(digest, "")
         token = self.named.get(name)
@@ -69,17 +71,17 @@ class Tokens:
         return name, token
 
     def has_ended(self, token: Token) -> bool:
-        """Whether its time is over."""
+        """Return whether the token has expired."""
         return token.ends_ns is not None and self._clock.wall_ns() >= token.ends_ns
 
     def use(self, token: Token, peer: str) -> None:
-        """Somebody came with it."""
+        """Record that `peer` has just used the token."""
         token.used_ns, token.used_from = self._clock.wall_ns(), peer
         self._is_unsaved = True
 
     @property
     def is_unsaved_long(self) -> bool:
-        """Whether the last uses should be written down."""
+        """Whether the last-use times are due to be saved."""
         return self._is_unsaved and self._clock.monotonic_ns() - self._saved_ns > USED_SAVED_EVERY_NS
 
     @property
@@ -96,28 +98,31 @@ class Tokens:
             link = self.named.get(link.made_by)
         return names if link is None or link.owner is None else [*names, link.owner]
 
-    # The file: these block
+    # Persistence: these methods block
 
     def load(self) -> None:
-        """Raises `StorageError`: a token is not called wrong when that is unknown."""
+        """Read the token file.
+
+        Raises `StorageError` if it is unreadable, so that valid tokens are not reported as invalid.
+        """
         with self._lock:
             self._read()
 
     def _read(self) -> None:
         stamp = self._stamp_now()
         try:
-            found = msgspec.json.decode(self._path.read_bytes(), type=_File)
-            for token in found.tokens.values():
+            contents = msgspec.json.decode(self._path.read_bytes(), type=_File)
+            for token in contents.tokens.values():
                 Role.of(token.role)
         except FileNotFoundError:
-            found = _File()
+            contents = _File()
         except (OSError, msgspec.MsgspecError, KeyError) as error:
-            raise StorageError(f"{self._path}: cannot be used: {error}") from error
-        for name, token in found.tokens.items():
-            known = self.named.get(name)
-            if known is not None and known.digest == token.digest:
-                token.used_ns, token.used_from = known.used_ns, known.used_from
-        self._use(found.tokens)
+            raise StorageError(f"cannot load {self._path}: {error}") from error
+        for name, token in contents.tokens.items():
+            cached = self.named.get(name)
+            if cached is not None and cached.digest == token.digest:
+                token.used_ns, token.used_from = cached.used_ns, cached.used_from
+        self._use(contents.tokens)
         self._stamp = stamp
 
     def add(
@@ -132,7 +137,7 @@ class Tokens:
         is_guest: bool = False,
         reads_documents: bool = False,
     ) -> str:
-        """A new one; returns it, to be shown once. Raises `StorageError`."""
+        """Create a token and return its secret, to be shown once. Raises `StorageError`."""
         text = PREFIX + secrets.token_urlsafe(32)
         token = Token(
             digest=hashlib.sha256(text.encode()).hexdigest(),
@@ -150,9 +155,9 @@ class Tokens:
         return text
 
     def remove(self, name: str) -> None:
-        """Nobody comes in with it any more. Raises `StorageError`."""
+        """Remove a token, so that it no longer authenticates. Raises `StorageError`."""
         with self._changing():
-            self._replace({known: token for known, token in self.named.items() if known != name})
+            self._replace({other: token for other, token in self.named.items() if other != name})
 
     def revoke(self, user: str, role: Role | None) -> list[str]:
         """Remove the tokens of `user` that exceed `role`, or all if it is None. Return their names.
@@ -170,7 +175,7 @@ class Tokens:
         return revoked
 
     def save(self) -> None:
-        """When each was used last. Raises `StorageError`."""
+        """Save the last-use times if they have changed. Raises `StorageError`."""
         if self._is_unsaved:
             with self._changing():
                 self._replace(self.named)
@@ -183,14 +188,14 @@ class Tokens:
                 self._read()
                 yield
         except OSError as error:
-            raise StorageError(f"{self._path}: cannot be written: {error.strerror or error}") from error
+            raise StorageError(f"cannot write {self._path}: {error.strerror or error}") from error
 
     def _stamp_now(self) -> tuple[int, int, int] | None:
         try:
-            found = self._path.stat()
+            status = self._path.stat()
         except OSError:
             return None
-        return found.st_ino, found.st_mtime_ns, found.st_size
+        return status.st_ino, status.st_mtime_ns, status.st_size
 
     def _replace(self, tokens: dict[str, Token]) -> None:
         self._is_unsaved, self._saved_ns = False, self._clock.monotonic_ns()

@@ -1,4 +1,4 @@
-"""`/maps` and `/translate`: what maps make of registers and documents, and whether their cases hold.
+"""`/maps` and `/translate`: preview how maps translate registers and documents, and run their test cases.
 
 Nothing is sent to a device or broker.
 """
@@ -38,27 +38,30 @@ _EXPECTED: Final = "bytes in hexadecimal, such as '4366 3334', or numbers from 0
 
 
 class MapView(msgspec.Struct, frozen=True, kw_only=True):
-    """One map that the configuration can use."""
+    """A device map or document map that the configuration can use."""
 
     name: str
     kind: Kind
     about: str
-    is_own: bool  # of this site; others came with the gateway
+    is_own: bool  # true for this site's custom maps, false for built-in maps
     cases: int
-    fault: str = ""  # why it cannot be used
+    fault: str = ""  # the error, if the map cannot be loaded
 
 
 class CasesView(msgspec.Struct, frozen=True, kw_only=True):
-    """Whether the cases of a map hold."""
+    """The result of running a map's test cases."""
 
     name: str
     cases: int
     faults: tuple[str, ...]
-    untested: tuple[str, ...]  # tags without a case
+    untested: tuple[str, ...]  # tags that no test case covers
 
 
 class Registers(msgspec.Struct, frozen=True, kw_only=True):
-    """What a device has: address → hexadecimal bytes, or a list of numbers. By a map or a device."""
+    """Register contents to translate with a map or with a configured device.
+
+    `given` maps each address to hexadecimal bytes or to a list of numbers.
+    """
 
     given: dict[str, str | list[int]]
     map: str = ""
@@ -66,7 +69,7 @@ class Registers(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TagReading(msgspec.Struct, frozen=True, kw_only=True):
-    """One tag that was in them."""
+    """A tag value decoded from the given registers."""
 
     tag: str
     value: Any
@@ -76,7 +79,7 @@ class TagReading(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MessageView(msgspec.Struct, frozen=True, kw_only=True):
-    """What would be published."""
+    """A message that would be published."""
 
     uplink: str
     topic: str
@@ -84,7 +87,7 @@ class MessageView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Reading(msgspec.Struct, frozen=True, kw_only=True):
-    """What registers come to."""
+    """The tag values and messages that the given registers translate to."""
 
     tags: tuple[TagReading, ...]
     messages: tuple[MessageView, ...] = ()
@@ -99,31 +102,31 @@ class Incoming(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DriverWrite(msgspec.Struct, frozen=True, kw_only=True):
-    """What it would make a driver do."""
+    """The write that a driver would perform for a command message."""
 
     tag: str
     value: Any
-    sent: tuple[str, ...]  # requests, in hexadecimal digits
+    sent: tuple[str, ...]  # the request frames, in hexadecimal
 
 
 class GivenDocument(msgspec.Struct, frozen=True, kw_only=True):
-    """A document, and the map for it."""
+    """A document and the name of the map with which to translate it."""
 
     map: str
     text: str
 
 
 class TranslationResource:
-    """Works on a thread: maps are compiled as the drivers have them."""
+    """The `/maps` and `/translate` routes. They run in a worker thread and compile maps as the drivers do."""
 
-    def __init__(self, home: Path, *, compiled: Callable[[], Compiled], worker: Worker) -> None:
-        """`home`: of the configuration, which may have maps of its own."""
-        self._home: Final = home
+    def __init__(self, config_dir: Path, *, compiled: Callable[[], Compiled], worker: Worker) -> None:
+        """`config_dir` is the configuration directory, which can contain custom maps."""
+        self._home: Final = config_dir
         self._compiled: Final = compiled
         self._worker: Final = worker
 
     def routes(self) -> tuple[Route, ...]:
-        """Of maps and translations."""
+        """Return the map and translation routes."""
 
         def route(
             method: str, path: str, work: Callable[[Request], object], summary: str, **more: Any
@@ -137,13 +140,13 @@ class TranslationResource:
             return Route(method=method, path=path, role=Role.ENGINEER, handle=handle, summary=summary, **more)
 
         return (
-            route("GET", "/maps", self._maps, "Device maps and maps for documents.", gives=list[MapView]),
-            route("POST", "/maps/{name}/cases", self._cases, "Run the cases of a map.", gives=CasesView),
+            route("GET", "/maps", self._maps, "List device maps and document maps.", gives=list[MapView]),
+            route("POST", "/maps/{name}/cases", self._cases, "Run a map's test cases.", gives=CasesView),
             route(
                 "POST",
                 "/translate/registers",
                 self._registers,
-                "Tags and messages that registers come to.",
+                "Translate register contents into tag values and messages.",
                 body=Registers,
                 gives=Reading,
             ),
@@ -151,7 +154,7 @@ class TranslationResource:
                 "POST",
                 "/translate/message",
                 self._message,
-                "What a message on a command topic would write.",
+                "Show what a message on a command topic would write.",
                 body=Incoming,
                 gives=DriverWrite,
             ),
@@ -159,7 +162,7 @@ class TranslationResource:
                 "POST",
                 "/translate/document",
                 self._document,
-                "Messages that a document comes to.",
+                "Translate a document into messages.",
                 body=GivenDocument,
                 gives=list[MessageView],
             ),
@@ -181,76 +184,81 @@ class TranslationResource:
 
     def _listed(self, kind: Kind, paths: Mapping[str, Path]) -> Iterator[MapView]:
         for name, path in paths.items():
-            about, cases, fault = "", 0, ""
+            about, cases, error_text = "", 0, ""
             try:
                 if kind == "device":
                     device = load_map(path)
                     about, cases = f"{device.about.maker} {device.about.model}", len(device.cases)
                 else:
                     document = load_document_map(path)
-                    about, cases = f"documents of the type {document.read.type}", len(document.cases)
+                    about, cases = f"documents of type {document.read.type}", len(document.cases)
             except ConfigError as error:
-                fault = str(error).splitlines()[0]
+                error_text = str(error).splitlines()[0]
             is_own = path.is_relative_to(self._home)
-            yield MapView(name=name, kind=kind, about=about, is_own=is_own, cases=cases, fault=fault)
+            yield MapView(name=name, kind=kind, about=about, is_own=is_own, cases=cases, fault=error_text)
 
     def _cases(self, request: Request) -> CasesView:
         name = request.variables["name"]
         if (path := self._device_maps().get(name)) is not None:
-            trial = try_map(load_map(path))
-            faults = [str(fault) for fault in run_cases(trial)]
-            count, missing = len(trial.map.cases), untested(trial)
+            dry_run = try_map(load_map(path))
+            failures = [str(failure) for failure in run_cases(dry_run)]
+            count, missing = len(dry_run.map.cases), untested(dry_run)
         elif (path := self._document_maps().get(name)) is not None:
-            count, faults = faults_of_cases(path)
+            count, failures = faults_of_cases(path)
             missing = []
         else:
             raise Refused(404, f"there is no map {name:.100}")
-        return CasesView(name=name, cases=count, faults=tuple(faults), untested=tuple(missing))
+        return CasesView(name=name, cases=count, faults=tuple(failures), untested=tuple(missing))
 
     # Translations
 
     def _registers(self, request: Request) -> Reading:
-        asked = request.json(Registers)
-        if not asked.given or bool(asked.map) == bool(asked.device):
+        body = request.json(Registers)
+        if not body.given or bool(body.map) == bool(body.device):
             raise Refused(400, "expected `given`, and either `map` or `device`")
-        given: dict[str | int, Given] = {address: _data(data) for address, data in asked.given.items()}
-        if asked.device:
-            return self._by_device(asked.device, given)
-        path = self._device_maps().get(asked.map)
+        registers: dict[str | int, Given] = {address: _data(data) for address, data in body.given.items()}
+        if body.device:
+            return self._by_device(body.device, registers)
+        path = self._device_maps().get(body.map)
         if path is None:
-            raise Refused(404, f"there is no map {asked.map:.100}")
-        trial = try_map(load_map(path))
-        found = seen(trial.by, trial.cases.read_case(trial.parts, given))
-        tags = trial.device.tags
-        return Reading(tags=tuple([_reading(tags[tag].point, *found[tag]) for tag in tags if tag in found]))
+            raise Refused(404, f"there is no map {body.map:.100}")
+        dry_run = try_map(load_map(path))
+        readings = seen(dry_run.by, dry_run.cases.read_case(dry_run.parts, registers))
+        tags = dry_run.device.tags
+        return Reading(
+            tags=tuple([_reading(tags[tag].point, *readings[tag]) for tag in tags if tag in readings])
+        )
 
-    def _by_device(self, device: str, given: Mapping[str | int, Given]) -> Reading:
+    def _by_device(self, device: str, registers: Mapping[str | int, Given]) -> Reading:
         compiled = self._compiled()
         spec = compiled.site.devices.get(device)
         if spec is None:
             raise Refused(404, f"there is no device {device:.100}")
-        played = Rehearsal(compiled).played([{device: dict(given)}])
-        found = played.readings
+        played = Rehearsal(compiled).played([{device: dict(registers)}])
+        readings = played.readings
         return Reading(
             tags=tuple(
-                [_reading(one.point, *found[name]) for name, one in spec.tags.items() if name in found]
+                [_reading(tag.point, *readings[name]) for name, tag in spec.tags.items() if name in readings]
             ),
             messages=tuple(
-                [_message_view(one.rule.uplink, one.topic, one.payload) for one in played.messages]
+                [
+                    _message_view(message.rule.uplink, message.topic, message.payload)
+                    for message in played.messages
+                ]
             ),
         )
 
     def _message(self, request: Request) -> DriverWrite:
-        asked = request.json(Incoming)
-        found = Rehearsal(self._compiled()).written(asked.uplink, asked.topic, asked.payload.encode())
-        sent = tuple([frame.hex(" ").upper() for frame in found.sent])
-        return DriverWrite(tag=f"{found.device}/{found.tag}", value=shown(found.value), sent=sent)
+        body = request.json(Incoming)
+        write = Rehearsal(self._compiled()).written(body.uplink, body.topic, body.payload.encode())
+        sent = tuple([frame.hex(" ").upper() for frame in write.sent])
+        return DriverWrite(tag=f"{write.device}/{write.tag}", value=shown(write.value), sent=sent)
 
     def _document(self, request: Request) -> Sequence[MessageView]:
-        asked = request.json(GivenDocument)
-        path = self._document_maps().get(asked.map)
+        body = request.json(GivenDocument)
+        path = self._document_maps().get(body.map)
         if path is None:
-            raise Refused(404, f"there is no map {asked.map:.100} for documents")
+            raise Refused(404, f"there is no document map {body.map:.100}")
         site = self._compiled().site
         translator = document_translator(
             load_document_map(path),
@@ -259,19 +267,22 @@ class TranslationResource:
             patients=PatientsOfCase(),
             systems={} if (documents := site.section(DocumentsSpec)) is None else documents.systems,
         )
-        text = asked.text
+        text = body.text
         if translator.spec.type != "json" and text.lstrip()[:1] not in {"{", "["}:
-            text = "\r".join(text.strip().splitlines()) + "\r"  # browsers know one kind of line end
-        made = translator.forward(Document.of(translator.spec.type, text.encode()))
-        return [_message_view("", one.topic.decode(), one.document.data or b"") for one in made]
+            # browsers normalise line endings; restore the CR separators
+            text = "\r".join(text.strip().splitlines()) + "\r"
+        messages = translator.forward(Document.of(translator.spec.type, text.encode()))
+        return [
+            _message_view("", message.topic.decode(), message.document.data or b"") for message in messages
+        ]
 
 
 def _data(data: str | list[int]) -> Given:
-    """Raises `Refused`."""
+    """Parse hexadecimal bytes or a list of 16-bit numbers. Raises `Refused` if they are invalid."""
     try:
         if isinstance(data, str):
             return bytes.fromhex(data.replace("0x", "").replace(",", " "))
-        if data and all(0 <= one <= 0xFFFF for one in data):
+        if data and all(0 <= number <= 0xFFFF for number in data):
             return tuple(data)
     except ValueError:
         pass

@@ -1,4 +1,4 @@
-"""Users, for administrators."""
+"""API routes with which administrators manage users."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ RoleWord = Literal["viewer", "operator", "engineer", "administrator"]
 
 
 class UserView(msgspec.Struct, frozen=True, kw_only=True):
-    """One user."""
+    """A user account."""
 
     name: str
     role: str
     has_password: bool
-    reads_documents: bool  # may look at the content of documents, which no role includes
-    sessions: int  # that go on
+    reads_documents: bool  # permission to view document content, which no role includes
+    sessions: int  # number of active sessions
 
 
 class NewUser(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody new."""
+    """A user to create."""
 
     name: str
     role: RoleWord
@@ -37,7 +37,7 @@ class NewUser(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UserChange(msgspec.Struct, frozen=True, kw_only=True):
-    """What is to be another. A new password ends the user's sessions."""
+    """Changes to a user. A new password ends the user's sessions."""
 
     role: RoleWord | None = None
     password: str | None = None
@@ -45,7 +45,7 @@ class UserChange(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UserRoutes:
-    """`/users`."""
+    """The `/users` routes."""
 
     def __init__(
         self,
@@ -59,14 +59,14 @@ class UserRoutes:
         self._sessions: Final = sessions
 
     def routes(self) -> tuple[Route, ...]:
-        """Of users."""
+        """Return the routes that list, add, change and remove users."""
         return (
             Route(
                 method="GET",
                 path="/users",
                 role=Role.ADMINISTRATOR,
                 handle=self._list,
-                summary="All users.",
+                summary="List all users.",
                 gives=tuple[UserView, ...],
             ),
             Route(
@@ -83,7 +83,7 @@ class UserRoutes:
                 path="/users/{name}",
                 role=Role.ADMINISTRATOR,
                 handle=self._change,
-                summary="Give a user another role or password, or the right to look at documents.",
+                summary="Change a user's role, password or permission to view documents.",
                 body=UserChange,
                 gives=UserView,
             ),
@@ -99,8 +99,8 @@ class UserRoutes:
     async def _list(self, _request: Request) -> Answer:
         counts = Counter(session.user for session in self._sessions.listed())
         accounts = (await self._accounts.now()).values()
-        views = [_view(one, sessions=counts[one.name]) for one in accounts]
-        return answer(sorted(views, key=lambda one: one.name.casefold()))
+        views = [_view(account, sessions=counts[account.name]) for account in accounts]
+        return answer(sorted(views, key=lambda view: view.name.casefold()))
 
     async def _add(self, request: Request) -> Answer:
         new, store = request.json(NewUser), self._accounts.store
@@ -113,7 +113,7 @@ class UserRoutes:
     async def _change(self, request: Request) -> Answer:
         name, change, store = request.variables["name"], request.json(UserChange), self._accounts.store
         if change == UserChange():
-            raise Refused(400, "found no change", expected="role, password, reads_documents")
+            raise Refused(400, "the request contains no change", expected="role, password, reads_documents")
         if change.role is not None:
             role = Role.of(change.role)
             await self._accounts.change(
@@ -148,11 +148,11 @@ class UserRoutes:
         return answer(_view((await self._accounts.now())[plain_name(name)], sessions=0), code)
 
 
-def _view(one: Account, *, sessions: int) -> UserView:
+def _view(account: Account, *, sessions: int) -> UserView:
     return UserView(
-        name=one.name,
-        role=one.role.word,
-        has_password=one.has_password,
-        reads_documents=one.reads_documents,
+        name=account.name,
+        role=account.role.word,
+        has_password=account.has_password,
+        reads_documents=account.reads_documents,
         sessions=sessions,
     )

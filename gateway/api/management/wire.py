@@ -1,7 +1,8 @@
-"""What a gateway and its console say to each other over a local socket: frames, without I/O.
+"""The protocol between a gateway and its console on a local socket: messages and framing, without I/O.
 
-A frame is its length, four bytes, and a message in MessagePack. The console asks, the gateway answers each
-request under its number, in any order; what changes of the tags comes by itself while the console wants it.
+A frame is a four-byte length followed by a MessagePack message. The console sends numbered requests, and the
+gateway replies to each with the same number, in any order. The gateway also pushes tag changes while the
+console is subscribed.
 """
 
 from __future__ import annotations
@@ -17,33 +18,36 @@ from gateway.core.errors import RemoteProtocolError
 from gateway.core.fullness import TableLoad
 
 VERSION: Final = 1
-FRAME_BYTES_MAX: Final = 64 << 20  # the list of 100,000 tags has some 20 MB
+FRAME_BYTES_MAX: Final = 64 << 20  # a catalogue of 100,000 tags takes about 20 MB
 _LENGTH_BYTES: Final = 4
-NEXT: Final = "Gateway-Next"  # header of a reply that is the first part of a file: where the rest begins
+NEXT: Final = "Gateway-Next"  # header of a reply with one chunk of a file: the offset of the next chunk
 
 Column: TypeAlias = "int | list[int | None] | None"
-PlainValue: TypeAlias = "bool | int | float | str | None"  # bytes in hexadecimal digits, structures as JSON
+# bytes are sent as hexadecimal text, structures as JSON
+PlainValue: TypeAlias = "bool | int | float | str | None"
 
 
 class Ask(msgspec.Struct, frozen=True, array_like=True, tag=0):
-    """A request of somebody who is logged in, or who wants to be. `path` begins behind `/api/v1`."""
+    """An API request from a client that is logged in or is logging in. `path` is relative to `/api/v1`."""
 
     number: int
     method: str
     path: str
     query: str = ""
-    credential: str = ""  # of the session or the token; empty: nobody yet. From the gateway: who wants it
-    peer: str = ""  # address of the browser or program
+    # session secret or token; empty if not logged in. In a request from the gateway: the requester
+    credential: str = ""
+    peer: str = ""  # address of the client
     body: bytes = b""
     content_type: str = ""
-    proxy_user: str = ""  # whom a proxy names that the configuration trusts; then there is no credential
-    if_match: str = ""  # the header
-    connected_ns: int = 0  # since when its connection is open, by the running time; 0: not known
-    application: str = ""  # of the storage platform, which has judged that it may; then no credential
+    proxy_user: str = ""  # user name from a trusted proxy; `credential` is then empty
+    if_match: str = ""  # the If-Match header
+    connected_ns: int = 0  # monotonic time at which the client connected; 0 if unknown
+    # application that the storage platform has already authorised; `credential` is then empty
+    application: str = ""
 
 
 class Reply(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """The answer to the request of that number."""
+    """The response to the request with the same number."""
 
     number: int
     code: int
@@ -53,119 +57,125 @@ class Reply(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class GiveUp(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Nobody waits for that answer any more."""
+    """Cancels the request with this number: its response is no longer awaited."""
 
     number: int
 
 
 class Follow(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """Whether the console wants to hear of tags: all there are, then their values, then what changes."""
+    """Subscribes to or unsubscribes from tags.
+
+    A subscriber gets the catalogue, then all values, then changes.
+    """
 
     is_wanted: bool
 
 
 class ChangedGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What changed of the tags that are read together."""
+    """The changed values in a group of tags that are read together."""
 
-    number: int  # of the group, in the catalogue
-    read_ms: int  # when something of it was read last, by the gateway's clock; 0: never
-    columns: list[int] | None  # which of its tags changed; None: all, in order
+    number: int  # index of the group in the catalogue
+    read_ms: int  # gateway time of the group's last read; 0 if never read
+    columns: list[int] | None  # indexes of the changed tags; None: all tags, in order
     values: list[PlainValue]
     quality: int | list[int]
-    times_ms: Column = None  # of the values, where they have another than `read_ms`
+    times_ms: Column = None  # timestamps of the values, if they differ from `read_ms`
 
 
 class Changes(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Once a second: what changed. A group that was only read again comes without values."""
+    """The tag changes, sent once a second.
 
-    catalogue: int  # number of the list of tags that this refers to
+    A group that was read but has not changed is sent without values.
+    """
+
+    catalogue: int  # number of the catalogue that this message refers to
     now_ms: int
-    is_synchronised: bool  # the gateway's clock
+    is_synchronised: bool  # whether the gateway's clock is synchronised
     groups: list[ChangedGroup]
 
 
 class TagInfo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One tag, whatever its value."""
+    """The metadata of a tag."""
 
-    name: str  # behind the device's
+    name: str  # without the device name
     type: str = "float"
     unit: str = ""
     description: str = ""
-    decimals: int | None = None  # as fine as its deadband; null: as many as the value has
-    labels: dict[str, str] = {}  # texts of values
-    flags: dict[str, str] = {}  # texts of bits
+    decimals: int | None = None  # decimal places, derived from the deadband; null: as many as the value has
+    labels: dict[str, str] = {}  # display text for each value
+    flags: dict[str, str] = {}  # display text for each bit
     writable: bool = False
-    role: str = "operator"  # that people need to write it
-    low: float | None = None  # of what may be written
+    role: str = "operator"  # role that a user needs to write the tag
+    low: float | None = None  # lowest value that can be written
     high: float | None = None
 
 
 class GroupInfo(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Tags that are read together."""
+    """A group of tags that are read together."""
 
     device: str
-    link: str = ""  # empty for what the gateway calculates
+    link: str = ""  # empty for tags that the gateway calculates
     scan: str = ""
-    every_s: float | None = None  # null where values come by themselves
+    every_s: float | None = None  # polling interval; null if values arrive unsolicited
     tags: tuple[TagInfo, ...]
 
 
 class Catalogue(msgspec.Struct, frozen=True, kw_only=True):
-    """Groups in the order of their numbers."""
+    """The metadata of all tags, with the groups in order of their numbers."""
 
     number: int
     gateway: str
     site: str
-    version: str  # of the configuration
+    version: str  # configuration version
     time_zone: str
     groups: tuple[GroupInfo, ...]
 
 
 class Tags(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """All tags there are: before the first `Changes` of that catalogue."""
+    """Carries a tag catalogue. It is sent before the first `Changes` that refers to that catalogue."""
 
     catalogue: int
-    body: bytes  # JSON of `Catalogue`
+    body: bytes  # the `Catalogue` as JSON
 
 
 class Settings(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """What the configuration says of the console: at the beginning, and when it is another."""
+    """The console's settings from the configuration, sent on connection and whenever they change."""
 
     listen: str  # host:port
     has_tls: bool
-    names: tuple[str, ...] = ()  # for its certificate
-    notice: str = ""  # before people log in
+    names: tuple[str, ...] = ()  # host names for the console's certificate
+    notice: str = ""  # text shown on the login page
     proxy_addresses: tuple[str, ...] = ()
     proxy_user_header: str = ""
-    openid_label: str = ""  # with whom people log in; empty: with nobody else
+    openid_label: str = ""  # name of the OpenID provider on the login page; empty if there is none
     has_documents: bool = False
     restart_pending: tuple[str, ...] = ()  # changed sections that apply at the next start
     sections: tuple[str, ...] = ()  # the top-level keys of the configuration
 
 
 class ConsoleState(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """What the gateway is to know of a console."""
+    """The status that a console reports to the gateway."""
 
     url: str
-    certificate_ends_ms: int = 0  # 0: it has none
+    certificate_ends_ms: int = 0  # certificate expiry time; 0 if there is no certificate
     listener: ListenerLoad | None = None
-    fault: str = ""  # why it does not listen
+    fault: str = ""  # the error, if the console is not listening
 
 
 class AlarmTally(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """How many alarms there are, without those that people silenced: when that changes."""
+    """Alarm counts, excluding alarms that operators have silenced. Sent whenever they change."""
 
     active: int
     unacknowledged: int
     urgent: int
-    newest: int  # a higher one: another has come
+    newest: int  # increases when a new alarm is raised
 
 
 class EtcdSettings(msgspec.Struct, frozen=True, array_like=True):
-    """The site's etcd. With `ca`: over TLS."""
+    """Connection settings for the site's etcd. TLS is used if `ca` is set."""
 
     addresses: tuple[str, ...]  # host:port
-    ca: bytes = b""  # PEM, as the next two
+    ca: bytes = b""  # PEM, like the next two fields
     certificate: bytes = b""
     certificate_key: bytes = b""
     username: str = ""
@@ -173,11 +183,11 @@ class EtcdSettings(msgspec.Struct, frozen=True, array_like=True):
 
 
 class NatsSettings(msgspec.Struct, frozen=True, array_like=True):
-    """The site's NATS. With `ca`: over TLS."""
+    """Connection settings for the site's NATS. TLS is used if `ca` is set."""
 
     addresses: tuple[str, ...]  # host:port
     monitoring: tuple[str, ...]  # URLs
-    ca: bytes = b""  # PEM, as the next two
+    ca: bytes = b""  # PEM, like the next two fields
     certificate: bytes = b""
     certificate_key: bytes = b""
     username: str = ""
@@ -185,71 +195,74 @@ class NatsSettings(msgspec.Struct, frozen=True, array_like=True):
 
 
 class S3Settings(msgspec.Struct, frozen=True, array_like=True):
-    """An S3 store of the site."""
+    """Connection settings for the site's S3 store."""
 
     url: str
     bucket: str
     region: str
     access_key: str
     secret: str
-    ca: bytes = b""  # PEM; empty: authorities of this machine
+    ca: bytes = b""  # PEM; empty: use the system's certificate authorities
 
 
 class SitesSettings(msgspec.Struct, frozen=True, array_like=True):
-    """Other sites. The certificates are PEM."""
+    """Settings for connections to other sites. The certificates are in PEM format."""
 
     own: str  # name of this site
     listen: str  # host:port
-    said: str  # the section `sites` as JSON
+    said: str  # the `sites` section as JSON
     ca: bytes
     certificate: bytes
     certificate_key: bytes
 
 
 class StorageSettings(msgspec.Struct, frozen=True, array_like=True, tag=10):
-    """What the configuration says of the storage platform. Without `listen`: there is to be none."""
+    """The storage platform's settings from the configuration.
+
+    The platform is disabled if `listen` is empty.
+    """
 
     listen: str = ""  # host:port
     has_tls: bool = False
-    names: tuple[str, ...] = ()  # for its certificate
-    certificate: bytes = b""  # the site's own, PEM
+    names: tuple[str, ...] = ()  # host names for the platform's certificate
+    certificate: bytes = b""  # the site's custom certificate, PEM
     certificate_key: bytes = b""
-    store: str = ""  # socket of the cluster's member
+    store: str = ""  # socket of the local cluster member
     cluster: str = ""
     member: int = 0
-    copies: int = 1  # members that have each object
-    copies_min: int = 1  # that are enough while others are away
-    versions: int = 10  # of before, of each object
-    host: str = ""  # of this machine, as the other members know it
-    http: str = ""  # host:port; empty: no HTTP
+    copies: int = 1  # number of members that store each object
+    copies_min: int = 1  # number of copies that suffice while members are unavailable
+    versions: int = 10  # number of previous versions kept of each object
+    host: str = ""  # this machine's host name, as the other members know it
+    http: str = ""  # host:port; empty disables HTTP
     has_http_tls: bool = False
-    etcd: EtcdSettings | None = None  # keeps the keys, instead of the cluster
-    s3: S3Settings | None = None  # keeps the chunks of objects, instead of the members' disks
-    nats: NatsSettings | None = None  # keeps the keys, instead of the cluster
+    etcd: EtcdSettings | None = None  # stores the keys instead of the cluster
+    s3: S3Settings | None = None  # stores object chunks instead of the members' disks
+    nats: NatsSettings | None = None  # stores the keys instead of the cluster
     sites: SitesSettings | None = None
 
     @property
     def engine(self) -> str:
-        """What keeps the keys; empty: the cluster."""
+        """The name of the external key-value engine, or an empty string for the built-in cluster."""
         return "etcd" if self.etcd is not None else "nats" if self.nats is not None else ""
 
 
 class ObjectState(msgspec.Struct, frozen=True, array_like=True):
-    """Chunks of objects on this member's disk, and what became of them since the process started."""
+    """Statistics of the object chunks on this member's disk, with counters since the process started."""
 
     chunks: int = 0
-    damaged: int = 0  # found so
+    damaged: int = 0  # chunks found to be damaged
     mended: int = 0
-    lost: int = 0  # that objects have, and no member
+    lost: int = 0  # chunks that objects refer to but no member has
     is_full: bool = False
     members_away: tuple[str, ...] = ()
-    index_revision: int = -1  # of the store, up to which labels are indexed; -1 while there is no index
-    index_failure: str = ""  # why the index has stopped
-    index_warning: str = ""  # which entries the index leaves out
+    index_revision: int = -1  # store revision up to which labels are indexed; -1 while there is no index
+    index_failure: str = ""  # why indexing has stopped
+    index_warning: str = ""  # describes the entries that the index omits
 
 
 class ApplicationState(msgspec.Struct, frozen=True, array_like=True):
-    """What an application did since the process started, and keeps in the store."""
+    """An application's call counters since the process started, and its storage usage."""
 
     id: str
     calls: int = 0
@@ -259,7 +272,7 @@ class ApplicationState(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SiteLag(msgspec.Struct, frozen=True, kw_only=True):
-    """What another site lacks of one rule."""
+    """The data that has not yet been replicated to another site under one rule."""
 
     match: str
     keys: int
@@ -269,35 +282,38 @@ class SiteLag(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SiteState(msgspec.Struct, frozen=True, kw_only=True):
-    """Another site, as the member sees it that speaks for this one."""
+    """The state of another site, as seen by the member that runs this site's agent."""
 
     name: str
     is_reached: bool
     line: str = ""
-    round_trip_s: float = 0.0  # 0: not measured yet, as the next one
+    round_trip_s: float = 0.0  # 0 if not measured yet; the same holds for the next field
     bytes_per_s: float = 0.0
-    since_s: float = 0.0  # for so long it is as it is
-    trouble: str = ""  # why it is not reached
+    since_s: float = 0.0  # time since the site last became reachable or unreachable
+    trouble: str = ""  # the error, if the site is unreachable
     lags: tuple[SiteLag, ...] = ()
-    delivered_bytes: int = 0  # of keys and content, since this member became the agent
+    delivered_bytes: int = 0  # bytes of keys and content delivered since this member became the agent
 
 
 class SitesState(msgspec.Struct, frozen=True, kw_only=True):
-    """This site among others. Only the member that speaks for it knows how they are."""
+    """The state of multi-site replication.
 
-    own: str = ""  # empty: the configuration names no others
-    speaker: str = ""  # the member that speaks for this site; empty: none does
+    Only the member that runs the site agent knows the other sites' state.
+    """
+
+    own: str = ""  # name of this site; empty if no other sites are configured
+    speaker: str = ""  # the member that runs this site's agent; empty if none does
     others: tuple[SiteState, ...] = ()
-    troubles: tuple[str, ...] = ()  # for people
+    troubles: tuple[str, ...] = ()  # human-readable error messages
 
 
 class StorageState(msgspec.Struct, frozen=True, array_like=True, tag=11):
-    """What the gateway is to know of the storage platform; it answers with `StorageSettings`."""
+    """The status that the storage platform reports to the gateway, which replies with `StorageSettings`."""
 
-    address: str = ""  # empty: it does not listen
-    trouble: str = ""  # for people
-    certificate_ends_ms: int = 0  # 0: it has none
-    revision: int = 0  # of its copy of the store
+    address: str = ""  # listening address; empty if the platform is not listening
+    trouble: str = ""  # human-readable error message
+    certificate_ends_ms: int = 0  # certificate expiry time; 0 if there is no certificate
+    revision: int = 0  # revision of the platform's copy of the store
     keys: int = 0
     watches: int = 0
     objects: ObjectState = ObjectState()
@@ -305,22 +321,22 @@ class StorageState(msgspec.Struct, frozen=True, array_like=True, tag=11):
     sites: SitesState = SitesState()
     listeners: dict[str, ListenerLoad] = {}  # by protocol
     crashes: tuple[str, ...] = ()  # a description of each task that crashes repeatedly
-    tables: tuple[TableLoad, ...] = ()  # that clients of any protocol can fill
+    tables: tuple[TableLoad, ...] = ()  # usage of the tables that clients of any protocol can fill
 
 
 class AccessNote(msgspec.Struct, frozen=True, array_like=True, tag=12):
-    """An application came in to the storage platform, or was refused there: for the audit."""
+    """An audit event: the storage platform granted or denied access to an application."""
 
-    application: str  # as it calls itself, where it was refused
-    peer: str  # its address
-    did: str  # log-in, use-token, call
+    application: str  # if access was denied, the name that it claimed
+    peer: str  # the application's address
+    did: str  # the action: log-in, use-token or call
     whom: str = ""  # the method that it called
-    why_not: str = ""  # empty where it came in
-    skipped: int = 0  # as many had no line since the last one
+    why_not: str = ""  # reason for the denial; empty if access was granted
+    skipped: int = 0  # number of events that were not logged since the previous record
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """The first message of the gateway."""
+    """The first message that the gateway sends on a connection."""
 
     version: int
     gateway: str
@@ -345,13 +361,13 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 def frame_of(message: Message) -> bytes:
-    """As it goes over the socket."""
+    """Encode a message as a length-prefixed frame."""
     data = _encode(message)
     return len(data).to_bytes(_LENGTH_BYTES, "big") + data
 
 
 class FrameReader:
-    """Bytes in, messages out. Raises `RemoteProtocolError`."""
+    """Incremental decoder that turns received bytes into messages. Raises `RemoteProtocolError`."""
 
     def __init__(self, *, frame_bytes_max: int = FRAME_BYTES_MAX) -> None:
         self._limit: Final = frame_bytes_max
@@ -359,26 +375,26 @@ class FrameReader:
         self._decode: Final = msgspec.msgpack.Decoder(Message).decode
 
     def receive(self, data: bytes) -> Iterator[Message]:
-        """What became whole with these bytes."""
+        """Add `data` to the buffer and yield each message that is now complete."""
         buffer = self._buffer
         buffer += data
-        begin = 0
+        start = 0
         try:
-            while len(buffer) - begin >= _LENGTH_BYTES:
-                size = int.from_bytes(buffer[begin : begin + _LENGTH_BYTES], "big")
+            while len(buffer) - start >= _LENGTH_BYTES:
+                size = int.from_bytes(buffer[start : start + _LENGTH_BYTES], "big")
                 if size > self._limit:
                     raise RemoteProtocolError(
-                        f"found a frame of {size} bytes, expected {self._limit} at most"
+                        f"found a frame of {size} bytes, expected at most {self._limit}"
                     )
-                end = begin + _LENGTH_BYTES + size
+                end = start + _LENGTH_BYTES + size
                 if len(buffer) < end:
                     return
                 with memoryview(buffer) as view:
-                    whole = bytes(view[begin + _LENGTH_BYTES : end])
-                begin = end
+                    payload = bytes(view[start + _LENGTH_BYTES : end])
+                start = end
                 try:
-                    yield self._decode(whole)
+                    yield self._decode(payload)
                 except DECODE_ERRORS as error:
-                    raise RemoteProtocolError(f"found a message that is none: {error}") from error
+                    raise RemoteProtocolError(f"cannot decode message: {error}") from error
         finally:
-            del buffer[:begin]
+            del buffer[:start]

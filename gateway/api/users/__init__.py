@@ -1,4 +1,4 @@
-"""The users of the console and of servers: passwords, certificates and roles.
+"""User accounts for the console and the servers: passwords, certificates and roles.
 
 Start with `store`.
 """

@@ -1,4 +1,7 @@
-"""The code with which the first administrator comes in: only who can write the gateway's state gets one."""
+"""The one-time setup code for creating the first administrator.
+
+Generating a code requires write access to the gateway's state directory.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ from gateway.disk.state_directory import FIRST_CODE
 from gateway.disk.whole import give_to_owner, replace_file
 
 MINUTES: Final = 15
-LETTERS: Final = "23456789ABCDEFGHJKMNPQRSTVWXYZ"  # none that looks like another one
+LETTERS: Final = "23456789ABCDEFGHJKMNPQRSTVWXYZ"  # omits characters that are easily confused
 LENGTH: Final = 8
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 
@@ -25,17 +28,17 @@ _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 class _StoredCode(msgspec.Struct, frozen=True):
     digest: str
     boot: str
-    until_ns: int  # of this machine's running time: a clock that is set changes nothing
+    until_ns: int  # monotonic expiry time, so setting the system time has no effect
 
 
 class FirstCode:
-    """One at a time: a new one ends that before. Every method blocks."""
+    """Stores the setup code. Generating a new code invalidates the previous one. Every method blocks."""
 
     def __init__(self, state: Path) -> None:
         self._path: Final = state / FIRST_CODE
 
     def make(self) -> str:
-        """A new one, as people read it. Raises `GatewayError`."""
+        """Generate a new code and return it formatted for display. Raises `GatewayError`."""
         code = "".join(secrets.choice(LETTERS) for _ in range(LENGTH))
         until_ns = time.monotonic_ns() + MINUTES * 60_000_000_000
         data = msgspec.json.encode(_StoredCode(_digest(code), boot_id(), until_ns))
@@ -43,26 +46,29 @@ class FirstCode:
             replace_file(RealFileSystem(), self._path, data, mode=0o600)
             give_to_owner(self._path)
         except OSError as error:
-            raise GatewayError(f"{self._path}: cannot be written: {error.strerror or error}") from error
+            raise GatewayError(f"cannot write {self._path}: {error.strerror or error}") from error
         return f"{code[: LENGTH // 2]}-{code[LENGTH // 2 :]}"
 
     def is_right(self, typed: str) -> bool:
-        """However somebody types it. False too where there is none, or it has expired."""
+        """Return whether `typed` matches the code, ignoring case and separators.
+
+        Return False if there is no code or it has expired.
+        """
         try:
-            kept = msgspec.json.decode(self._path.read_bytes(), type=_StoredCode)
+            stored = msgspec.json.decode(self._path.read_bytes(), type=_StoredCode)
         except (OSError, msgspec.MsgspecError):
             return False
-        is_valid = kept.boot == boot_id() and time.monotonic_ns() < kept.until_ns
-        plain = "".join(letter for letter in typed.upper() if letter.isalnum())
-        return hmac.compare_digest(_digest(plain), kept.digest) and is_valid
+        is_valid = stored.boot == boot_id() and time.monotonic_ns() < stored.until_ns
+        normalised = "".join(letter for letter in typed.upper() if letter.isalnum())
+        return hmac.compare_digest(_digest(normalised), stored.digest) and is_valid
 
     def forget(self) -> None:
-        """It was used."""
+        """Delete the code after it has been used."""
         self._path.unlink(missing_ok=True)
 
 
 def boot_id() -> str:
-    """Another one after each start of the machine."""
+    """Return the kernel's boot ID, which changes at every boot, or "" if it is unavailable."""
     try:
         return _BOOT.read_text().strip()
     except OSError:

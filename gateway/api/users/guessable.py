@@ -24,7 +24,7 @@ _SEQUENCES: Final = (
 )
 _LOOKALIKES: Final = str.maketrans("@4310$5", "aaeioss")
 _PADDING: Final = string.digits + string.punctuation + " "
-_PADDING_MAX: Final = 6  # with more, the digits and signs are a password of their own
+_PADDING_MAX: Final = 6  # longer padding of digits and symbols counts as a password in its own right
 _REPEATED: Final = re.compile(r"(.{1,4}?)\1+", re.DOTALL)
 
 
@@ -44,4 +44,4 @@ def why_guessable(password: str, *, user: str) -> str:
     stems |= {re.sub(r"[ _.-]", "", stem).translate(_LOOKALIKES) for stem in stems}
     if folded(user) in stems:
         return "is based on the user's name"
-    return "is among the most common ones" if stems & _WORDS else ""
+    return "is among the most common passwords" if stems & _WORDS else ""

@@ -1,6 +1,6 @@
-"""Passwords as they are kept: Argon2id; those that an earlier gateway kept with scrypt go on working.
+"""Password hashing with Argon2id. The scrypt hashes of earlier versions are still accepted.
 
-Every function blocks for a tenth of a second and more: for a thread.
+Hashing and verifying block for 0.1 s or more, so call them in a worker thread.
 """
 
 from __future__ import annotations
@@ -20,33 +20,34 @@ MEMORY_KIB: Final = 19 * 1024  # OWASP's first choice for small machines: 19 MiB
 PASSES: Final = 2
 _SALT_BYTES: Final = 16
 _HASH_BYTES: Final = 32
-_ONE_AT_A_TIME: Final = threading.Lock()  # whoever asks: a flood of logins takes 19 MiB, and one core
+# process-wide, so that a flood of logins uses only 19 MiB and one core
+_ONE_AT_A_TIME: Final = threading.Lock()
 
 
 def hashed(password: str) -> str:
-    """What is kept of a password, in the format of the PHC string."""
+    """Hash a password and return the result as a PHC string."""
     with _ONE_AT_A_TIME:
         return _argon2id(secrets.token_bytes(_SALT_BYTES)).derive_phc_encoded(_plain(password))
 
 
-def is_password(password: str, kept: str) -> bool:
-    """Whether it is the one that was kept. With nothing kept it is none, after the same time."""
+def is_password(password: str, stored_hash: str) -> bool:
+    """Return whether `password` matches the stored hash. An empty hash fails, but takes the same time."""
     with _ONE_AT_A_TIME:
-        if kept.startswith("scrypt$"):
-            return _is_scrypt(password, kept)
-        if not kept:
+        if stored_hash.startswith("scrypt$"):
+            return _is_scrypt(password, stored_hash)
+        if not stored_hash:
             _argon2id(bytes(_SALT_BYTES)).derive(_plain(password))
             return False
         try:
-            Argon2id.verify_phc_encoded(_plain(password), kept)
+            Argon2id.verify_phc_encoded(_plain(password), stored_hash)
         except InvalidKey:
             return False
         return True
 
 
-def is_outdated(kept: str) -> bool:
-    """Whether it should be kept anew, now that somebody knows the password."""
-    return not kept.startswith(f"$argon2id$v=19$m={MEMORY_KIB},t={PASSES},p=1$")
+def is_outdated(stored_hash: str) -> bool:
+    """Return whether a hash uses an old algorithm or old parameters and should be replaced at login."""
+    return not stored_hash.startswith(f"$argon2id$v=19$m={MEMORY_KIB},t={PASSES},p=1$")
 
 
 def _argon2id(salt: bytes) -> Argon2id:
@@ -54,14 +55,14 @@ def _argon2id(salt: bytes) -> Argon2id:
 
 
 def _plain(password: str) -> bytes:
-    """However a keyboard puts its accents together."""
+    """Encode a password in Unicode form NFC, so that it does not matter how accents were typed."""
     return unicodedata.normalize("NFC", password).encode(errors="replace")
 
 
-def _is_scrypt(password: str, kept: str) -> bool:
-    """`scrypt$cost$salt$hash`."""
-    _, cost, salt, digest = kept.split("$")
-    found = hashlib.scrypt(
+def _is_scrypt(password: str, stored_hash: str) -> bool:
+    """Verify a password against a legacy hash of the form `scrypt$cost$salt$hash`."""
+    _, cost, salt, digest = stored_hash.split("$")
+    computed = hashlib.scrypt(
         _plain(password), salt=base64.b64decode(salt), n=int(cost), r=8, p=1, maxmem=64 << 20
     )
-    return hmac.compare_digest(found, base64.b64decode(digest))
+    return hmac.compare_digest(computed, base64.b64decode(digest))

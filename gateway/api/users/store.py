@@ -1,4 +1,4 @@
-"""Who may log in to the gateway, its console and its servers, and as what."""
+"""The user store: accounts and roles for the gateway, its console and its servers."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ USERS_MAX: Final = 1000
 
 
 class User(msgspec.Struct, frozen=True, kw_only=True):
-    """One person or program."""
+    """The stored account of a person or program."""
 
     role: str
-    password: str = ""  # as `gateway.api.users.passwords` keeps it; empty: none
-    certificates: tuple[str, ...] = ()  # SHA-256 of those that log in, in hex
-    key: str = ""  # another one with each new password: sessions of the old one end by it
-    is_external: bool = False  # logs in at a provider, which says the role
-    reads_documents: bool = False  # may look at their content: no role includes that
+    password: str = ""  # hash from `gateway.api.users.passwords`; empty if there is no password
+    certificates: tuple[str, ...] = ()  # hexadecimal SHA-256 digests of the user's client certificates
+    key: str = ""  # changes with each new password, which ends the sessions of the old one
+    is_external: bool = False  # logs in through an identity provider, which assigns the role
+    reads_documents: bool = False  # permission to view document content, which no role includes
 
 
 class _Stored(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,23 +51,23 @@ class _Stored(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UsersError(GatewayError):
-    """The file cannot be used, or the change cannot be made."""
+    """The user file cannot be used, or a change to it is not possible."""
 
 
 class UnfitText(UsersError):
-    """A name or a password that nobody can have."""
+    """A user name or password does not meet the requirements."""
 
 
 class UnknownUser(UsersError):
-    """Nobody is called so."""
+    """There is no user with the given name."""
 
 
 class Conflict(UsersError):
-    """What is there already speaks against the change."""
+    """The change conflicts with the existing users."""
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True):
-    """What a session needs to know of its user."""
+    """The details of a user that a session needs."""
 
     name: str
     role: Role
@@ -78,46 +78,52 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UserStore:
-    """Its file may change at any time: each answer is of what it says now. Every method blocks."""
+    """Access to the user file.
+
+    The file can change at any time, so each call reads it again. Every method blocks.
+    """
 
     def __init__(self, state: Path) -> None:
         self.path: Final = state / FILE
 
     def read(self) -> dict[str, User]:
-        """All users. Raises UsersError."""
+        """Return all users by name. Raises `UsersError`."""
         try:
             data = self.path.read_bytes()
         except FileNotFoundError:
             return {}
         except OSError as error:
-            raise UsersError(f"{self.path}: cannot be read: {error.strerror}") from error
+            raise UsersError(f"cannot read {self.path}: {error.strerror}") from error
         try:
             stored = msgspec.json.decode(data, type=_Stored)
             if stored.version != 1:
-                raise UsersError(f"{self.path}: is of version {stored.version}, this gateway knows 1")
+                raise UsersError(f"{self.path}: unsupported file version {stored.version}, expected 1")
             for name, user in stored.users.items():
                 _role_of(name, user)
         except (msgspec.MsgspecError, ValueError) as error:
-            raise UsersError(f"{self.path}: is damaged: {error}") from error
+            raise UsersError(f"{self.path} is damaged: {error}") from error
         return stored.users
 
     def roles(self) -> dict[str, Role]:
-        """What each user may do now. Raises UsersError."""
+        """Return the current role of each user. Raises `UsersError`."""
         return {name: _role_of(name, user) for name, user in self.read().items()}
 
     def accounts(self) -> dict[str, Account]:
-        """All users as sessions know them. Raises UsersError."""
+        """Return the `Account` of each user. Raises `UsersError`."""
         return {name: _account(name, user) for name, user in self.read().items()}
 
     # Logging in
 
     def role_by_password(self, name: str, password: str) -> Role | None:
-        """As `log_in`."""
+        """Verify a password as `log_in` does, and return the user's role or None."""
         account = self.log_in(name, password)
         return None if account is None else account.role
 
     def log_in(self, name: str, password: str) -> Account | None:
-        """None for a wrong name or password: both take the same time."""
+        """Verify a password and return the user's account.
+
+        Return None for a wrong name or a wrong password; both cases take the same time.
+        """
         users, name = self.read(), plain_name(name)
         user = users.get(name)
         if user is None or not user.password:
@@ -129,21 +135,21 @@ class UserStore:
             self._keep_anew(name, user, password)
         return _account(name, user)
 
-    def _keep_anew(self, name: str, found: User, password: str) -> None:
-        """As passwords are kept today. Where that cannot be written, the old way goes on."""
+    def _keep_anew(self, name: str, user: User, password: str) -> None:
+        """Hash a password again with the current parameters. If the write fails, the old hash stays valid."""
         new = hashed(password)
 
         def change(users: dict[str, User]) -> None:
-            if users.get(name) == found:
-                users[name] = msgspec.structs.replace(found, password=new)
+            if users.get(name) == user:
+                users[name] = msgspec.structs.replace(user, password=new)
 
         try:
             self._change(change)
         except UsersError as error:
-            _log.warning("a password is still kept in the old way", extra={"user": name, "fault": str(error)})
+            _log.warning("cannot upgrade a password hash", extra={"user": name, "fault": str(error)})
 
     def user_by_certificate(self, der: bytes) -> tuple[str, Role] | None:
-        """Name and role; None where nobody has this certificate."""
+        """Return the name and role of the user who has this certificate, or None."""
         digest = hashlib.sha256(der).hexdigest()
         for name, user in self.read().items():
             if digest in user.certificates:
@@ -153,43 +159,48 @@ class UserStore:
     # Changes
 
     def add(self, name: str, role: Role, password: str | None = None) -> None:
-        """Somebody new; without a password one who cannot log in yet."""
-        plain = plain_name(name)
-        if not plain or len(plain) > NAME_MAX or not plain.isprintable():
+        """Add a user. Without a password, the user cannot log in yet."""
+        normalised = plain_name(name)
+        if not normalised or len(normalised) > NAME_MAX or not normalised.isprintable():
             raise UnfitText(f"found {name!r:.100} as a name, expected 1 to {NAME_MAX} characters")
-        kept = "" if password is None else _checked(password, plain)
+        password_hash = "" if password is None else _checked(password, normalised)
 
         def change(users: dict[str, User]) -> None:
-            if plain in users:
-                raise Conflict(f"{plain} is there already: gateway user password, role or remove")
-            _check_distinct(users, plain)
+            if normalised in users:
+                raise Conflict(f"user {normalised} already exists: use gateway user password, role or remove")
+            _check_distinct(users, normalised)
             if len(users) >= USERS_MAX:
-                raise Conflict(f"there are {USERS_MAX} users already")
-            users[plain] = User(role=role.word, password=kept, key=_new_key())
+                raise Conflict(f"too many users: the limit is {USERS_MAX}")
+            users[normalised] = User(role=role.word, password=password_hash, key=_new_key())
 
         self._change(change)
 
     def admit(self, name: str, role: Role) -> None:
-        """Somebody whom a provider names, with the role that it gives."""
-        plain = plain_name(name)
-        if not plain or len(plain) > NAME_MAX or not plain.isprintable():
+        """Add or update a user whom an identity provider has authenticated, with the role that it assigns."""
+        normalised = plain_name(name)
+        if not normalised or len(normalised) > NAME_MAX or not normalised.isprintable():
             raise UnfitText(f"found {name!r:.100} as a name, expected 1 to {NAME_MAX} characters")
 
         def change(users: dict[str, User]) -> None:
-            known = users.get(plain)
-            if known is not None and not known.is_external:
-                raise Conflict(f"{plain} is a user of this gateway already, and has to log in here")
-            if known is None:
-                _check_distinct(users, plain)
-            if known is None and len(users) >= USERS_MAX:
-                raise Conflict(f"there are {USERS_MAX} users already")
-            user = known or User(role=role.word, key=_new_key(), is_external=True)
-            users[plain] = msgspec.structs.replace(user, role=role.word)
+            existing = users.get(normalised)
+            if existing is not None and not existing.is_external:
+                raise Conflict(
+                    f"{normalised} is already a local user of this gateway and must log in locally"
+                )
+            if existing is None:
+                _check_distinct(users, normalised)
+            if existing is None and len(users) >= USERS_MAX:
+                raise Conflict(f"too many users: the limit is {USERS_MAX}")
+            user = existing or User(role=role.word, key=_new_key(), is_external=True)
+            users[normalised] = msgspec.structs.replace(user, role=role.word)
 
         self._change(change)
 
     def set_role(self, name: str, role: Role, *, keeps_administrator: bool = False) -> None:
-        """Holds at once. `keeps_administrator`: refused for the last one who can log in."""
+        """Change a user's role, with immediate effect.
+
+        With `keeps_administrator`, reject the change if it would leave no administrator who can log in.
+        """
 
         def change(users: dict[str, User]) -> None:
             users[plain_name(name)] = msgspec.structs.replace(_find(users, name), role=role.word)
@@ -197,7 +208,7 @@ class UserStore:
         self._change(change, keeps_administrator=keeps_administrator)
 
     def let_read_documents(self, name: str, *, is_allowed: bool) -> None:
-        """Whether the user may look at the content of documents. Holds at once."""
+        """Set whether the user can view document content, with immediate effect."""
 
         def change(users: dict[str, User]) -> None:
             user = _find(users, name)
@@ -206,23 +217,25 @@ class UserStore:
         self._change(change)
 
     def set_password(self, name: str, password: str) -> None:
-        """Holds at once: whoever is logged in with the old one is so no more."""
-        kept = _checked(password, plain_name(name))
+        """Change a user's password. Sessions that were opened with the old password end immediately."""
+        password_hash = _checked(password, plain_name(name))
 
         def change(users: dict[str, User]) -> None:
             user = _find(users, name)
-            users[plain_name(name)] = msgspec.structs.replace(user, password=kept, key=_new_key())
+            users[plain_name(name)] = msgspec.structs.replace(user, password=password_hash, key=_new_key())
 
         self._change(change)
 
     def add_certificate(self, name: str, der: bytes) -> None:
-        """One more with which the user may log in."""
+        """Add a client certificate with which the user can log in."""
         digest = hashlib.sha256(der).hexdigest()
 
         def change(users: dict[str, User]) -> None:
-            owner = next((each for each, user in users.items() if digest in user.certificates), None)
+            owner = next(
+                (user_name for user_name, user in users.items() if digest in user.certificates), None
+            )
             if owner is not None:
-                raise Conflict(f"{owner} has this certificate already")
+                raise Conflict(f"this certificate already belongs to {owner}")
             user = _find(users, name)
             certificates = (*user.certificates, digest)
             users[plain_name(name)] = msgspec.structs.replace(user, certificates=certificates)
@@ -230,7 +243,7 @@ class UserStore:
         self._change(change)
 
     def remove(self, name: str, *, keeps_administrator: bool = False) -> None:
-        """Nobody is called so any more. `keeps_administrator`: as for `set_role`."""
+        """Remove a user. `keeps_administrator` works as in `set_role`."""
 
         def change(users: dict[str, User]) -> None:
             _find(users, name)
@@ -241,24 +254,29 @@ class UserStore:
     def _change(
         self, change: Callable[[dict[str, User]], None], *, keeps_administrator: bool = False
     ) -> None:
-        """Read, change and write, one program at a time."""
+        """Read the file, apply `change` and write it back, holding a lock against other processes."""
         try:
             self.path.parent.mkdir(parents=True, exist_ok=True)
             with locked(self.path.parent):
                 users = self.read()
                 change(users)
                 if keeps_administrator and not any(map(is_administrator, users.values())):
-                    raise Conflict("nobody could administer the gateway any more: add another first")
+                    raise Conflict(
+                        "this would leave the gateway without an administrator: add another one first"
+                    )
                 data = msgspec.json.format(msgspec.json.encode(_Stored(users=users)), indent=2) + b"\n"
                 replace_file(RealFileSystem(), self.path, data, mode=0o600)
                 give_to_owner(self.path)
         except OSError as error:
-            raise UsersError(f"{self.path}: cannot be changed: {error.strerror}") from error
+            raise UsersError(f"cannot update {self.path}: {error.strerror}") from error
 
 
 @contextmanager
 def locked(directory: Path) -> Iterator[None]:
-    """While another program may want to change something in it. Blocks."""
+    """Hold an exclusive lock on a directory, so that other processes cannot change it concurrently.
+
+    Blocks.
+    """
     descriptor = os.open(directory, os.O_RDONLY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
@@ -270,13 +288,13 @@ def locked(directory: Path) -> Iterator[None]:
 def _find(users: dict[str, User], name: str) -> User:
     user = users.get(plain_name(name))
     if user is None:
-        known = ", ".join(sorted(users)[:10])
-        raise UnknownUser(f"there is no user {name!r:.100}{known and f', but {known}'}")
+        names = ", ".join(sorted(users)[:10])
+        raise UnknownUser(f"there is no user {name!r:.100}{names and f', but {names}'}")
     return user
 
 
 def is_administrator(user: User) -> bool:
-    """Whether it is one who can log in to the console."""
+    """Return whether the user is an administrator who can log in to the console with a password."""
     return user.role == Role.ADMINISTRATOR.word and bool(user.password)
 
 
@@ -299,26 +317,26 @@ def _role_of(name: str, user: User) -> Role:
     try:
         return Role.of(user.role)
     except KeyError:
-        known = ", ".join(role.name.lower() for role in Role)
-        raise ValueError(f"{name} has the role {user.role!r}, expected one of {known}") from None
+        names = ", ".join(role.name.lower() for role in Role)
+        raise ValueError(f"{name} has the role {user.role!r}, expected one of {names}") from None
 
 
 def plain_name(text: str) -> str:
-    """However a keyboard puts its accents together."""
+    """Normalise a user name: convert it to Unicode form NFC and strip surrounding whitespace."""
     return unicodedata.normalize("NFC", text).strip()
 
 
 def _check_distinct(users: Mapping[str, User], name: str) -> None:
-    """Reject a new name that readers of the audit would confuse with an existing one."""
+    """Reject a new name that readers of the audit log could confuse with an existing one."""
     key = folded(name)
-    if similar := next((one for one in users if folded(one) == key), None):
+    if similar := next((existing for existing in users if folded(existing) == key), None):
         raise Conflict(f"{name} is too similar to the existing user {similar}: choose another name")
 
 
 def _checked(password: str, name: str) -> str:
     if not PASSWORD_MIN <= len(password) <= PASSWORD_MAX:
-        found = f"found a password of {len(password)} characters"
-        raise UnfitText(f"{found}, expected {PASSWORD_MIN} to {PASSWORD_MAX}")
+        problem = f"found a password of {len(password)} characters"
+        raise UnfitText(f"{problem}, expected {PASSWORD_MIN} to {PASSWORD_MAX}")
     if reason := why_guessable(password, user=name):
         raise UnfitText(
             f"found a password that {reason}, expected one that is hard to guess: use several words"
@@ -327,6 +345,8 @@ def _checked(password: str, name: str) -> str:
 
 
 def _stand_in(users: Mapping[str, User], name: str) -> str:
-    """What the password of somebody unknown is compared with: it takes as long as for those who are known."""
-    kept = [user.password for user in users.values() if user.password]
-    return kept[crc32(name.encode(errors="replace")) % len(kept)] if kept else ""
+    """Return a decoy hash to verify for an unknown user, so that the login takes as long as
+    for a real one.
+    """
+    hashes = [user.password for user in users.values() if user.password]
+    return hashes[crc32(name.encode(errors="replace")) % len(hashes)] if hashes else ""

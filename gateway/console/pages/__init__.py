@@ -1,4 +1,4 @@
-"""The console's own pages. Each function returns the values for a template.
+"""The console's built-in pages. Each function returns the values for a template.
 
 Start with `overview`.
 """

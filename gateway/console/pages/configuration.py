@@ -1,4 +1,7 @@
-"""The configuration's files in an editor. Its scripts ask the API for everything."""
+"""The Configuration page: an editor for the configuration files.
+
+Its scripts load all data through the API.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,6 @@ from typing import Any
 from gateway.console.page import PageRequest
 
 
-async def show_configuration(asked: PageRequest) -> dict[str, Any]:
-    """What its template needs."""
-    return {"is_forwarded": asked.request.scope.get("is_forwarded", False)}
+async def show_configuration(request: PageRequest) -> dict[str, Any]:
+    """Return the template values for the Configuration page."""
+    return {"is_forwarded": request.request.scope.get("is_forwarded", False)}

@@ -1,4 +1,4 @@
-"""One link: its state and counters, its devices, and what passes on it."""
+"""The page of one link: its state, counters, devices and traffic."""
 
 from __future__ import annotations
 
@@ -10,27 +10,25 @@ from gateway.console.page import PageRequest
 _COUNTERS: Final = (
     ("requests_total", "Requests"),
     ("errors_total", "Errors"),
-    ("timeouts_total", "No answer in time"),
-    ("late_replies_total", "Answers too late"),
-    ("mismatched_replies_total", "Answers to something else"),
-    ("check_errors_total", "Wrong checksums"),
-    ("reconnects_total", "Connected again"),
+    ("timeouts_total", "Timeouts"),
+    ("late_replies_total", "Late responses"),
+    ("mismatched_replies_total", "Mismatched responses"),
+    ("check_errors_total", "Checksum errors"),
+    ("reconnects_total", "Reconnects"),
     ("received_bytes_total", "Bytes received"),
     ("sent_bytes_total", "Bytes sent"),
 )
 _QUIET: Final = frozenset({"requests_total", "received_bytes_total", "sent_bytes_total"})
 
 
-async def show_link(asked: PageRequest) -> dict[str, Any]:
-    """What its template needs."""
-    name = asked.request.path_params["link"]
-    links = (await asked.glance("/links"))["links"]
-    link = next((one for one in links if one["name"] == name), None)
+async def show_link(request: PageRequest) -> dict[str, Any]:
+    """Return the template values for a link's page."""
+    name = request.request.path_params["link"]
+    links = (await request.glance("/links"))["links"]
+    link = next((candidate for candidate in links if candidate["name"] == name), None)
     if link is None:
         raise Refused(404, f"there is no link {name}")
     counters = [(text, link[field], field not in _QUIET) for field, text in _COUNTERS]
-    refusals = [
-        (f"Refused with code {code}", count, True) for code, count in link["exceptions_total"].items()
-    ]
+    exceptions = [(f"Exception code {code}", count, True) for code, count in link["exceptions_total"].items()]
     others = [(text.replace("_", " "), count, False) for text, count in link["counters"].items()]
-    return {"link": link, "counters": [*counters, *refusals, *others]}
+    return {"link": link, "counters": [*counters, *exceptions, *others]}

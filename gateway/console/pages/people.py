@@ -1,4 +1,4 @@
-"""One's own password and sessions; for administrators all users, tokens and sessions."""
+"""The account page (own password and sessions) and the Users page (all users, tokens and sessions)."""
 
 from __future__ import annotations
 
@@ -25,27 +25,27 @@ _SYSTEMS: Final = (
     ("Linux", "Linux"),
 )
 ROLES: Final = {
-    "viewer": "sees everything, changes nothing",
-    "operator": "sets tags, acknowledges alarms",
+    "viewer": "read-only access",
+    "operator": "writes tags and acknowledges alarms",
     "engineer": "also changes the configuration",
-    "administrator": "also decides who comes in",
+    "administrator": "also manages users and tokens",
 }
 
 
-async def show_you(asked: PageRequest) -> dict[str, Any]:
-    """What its template needs."""
-    has_sessions = asked.visitor.kind in {"session", "proxy"}
-    sessions = await asked.read("/sessions") if has_sessions else []
-    return {"sessions": [_shown(one) for one in sessions]}
+async def show_you(request: PageRequest) -> dict[str, Any]:
+    """Return the template values for the user's own account page."""
+    has_sessions = request.visitor.kind in {"session", "proxy"}
+    sessions = await request.read("/sessions") if has_sessions else []
+    return {"sessions": [_shown(session) for session in sessions]}
 
 
-async def show_users(asked: PageRequest) -> dict[str, Any]:
-    """What its template needs."""
-    sessions = await asked.read("/sessions", query="all=true")
+async def show_users(request: PageRequest) -> dict[str, Any]:
+    """Return the template values for the Users page."""
+    sessions = await request.read("/sessions", query="all=true")
     return {
-        "users": await asked.read("/users"),
-        "tokens": await asked.read("/tokens"),
-        "sessions": [_shown(one) for one in sessions],
+        "users": await request.read("/users"),
+        "tokens": await request.read("/tokens"),
+        "sessions": [_shown(session) for session in sessions],
         "roles": ROLES,
     }
 
@@ -55,7 +55,9 @@ def _shown(session: dict[str, Any]) -> dict[str, Any]:
 
 
 def browser_name(agent: str) -> str:
-    """What people call it: "Firefox on Windows". Others as they call themselves."""
+    """Return a short name for a User-Agent, such as "Firefox on Windows", or its product name if it is
+    unknown.
+    """
     browser = next((name for mark, name in _BROWSERS if mark in agent), "")
     system = next((name for mark, name in _SYSTEMS if mark in agent), "")
     if browser and system:

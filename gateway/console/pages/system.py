@@ -1,4 +1,4 @@
-"""The gateway as a machine that somebody looks after."""
+"""The System page and its subpages: logs, audit log, jobs, certificate and versions."""
 
 from __future__ import annotations
 
@@ -12,39 +12,41 @@ from gateway.console.parts import Parts
 LEVELS: Final = ("debug", "info", "warning", "error")
 
 
-async def show_system(asked: PageRequest, parts: Parts) -> dict[str, Any]:
-    """Return the status, and the pages that this visitor finds below System."""
-    listed = await asyncio.gather(*map(asked.is_listed, parts.pages))
-    entries = [(page.path, page.system) for page, shown in zip(parts.pages, listed, strict=True) if shown]
-    return {"status": await asked.read("/status"), "entries": entries, "errors": parts.errors}
+async def show_system(request: PageRequest, parts: Parts) -> dict[str, Any]:
+    """Return the gateway's status and the System subpages that this visitor can open."""
+    listed = await asyncio.gather(*map(request.is_listed, parts.pages))
+    entries = [
+        (page.path, page.system) for page, is_listed in zip(parts.pages, listed, strict=True) if is_listed
+    ]
+    return {"status": await request.read("/status"), "entries": entries, "errors": parts.errors}
 
 
-async def show_logs(asked: PageRequest) -> dict[str, Any]:
-    """The newest lines, by level and words."""
-    parameters = asked.request.query_params
+async def show_logs(request: PageRequest) -> dict[str, Any]:
+    """Return the newest log lines, filtered by level and search terms."""
+    parameters = request.request.query_params
     level = parameters.get("level", "info")
-    wanted = {"level": level if level in LEVELS else "info", "find": parameters.get("find", "")}
-    found = await asked.read("/logs", query=urlencode(wanted))
-    return {"lines": found["lines"], "levels": LEVELS, **wanted}
+    filters = {"level": level if level in LEVELS else "info", "find": parameters.get("find", "")}
+    logs = await request.read("/logs", query=urlencode(filters))
+    return {"lines": logs["lines"], "levels": LEVELS, **filters}
 
 
-async def show_audit(asked: PageRequest) -> dict[str, Any]:
-    """Who did what."""
-    find = asked.request.query_params.get("find", "")
-    found = await asked.read("/audit", query=urlencode({"find": find}))
-    return {"deeds": found["deeds"], "find": find}
+async def show_audit(request: PageRequest) -> dict[str, Any]:
+    """Return the audit records that match the search terms."""
+    find = request.request.query_params.get("find", "")
+    audit = await request.read("/audit", query=urlencode({"find": find}))
+    return {"deeds": audit["deeds"], "find": find}
 
 
-async def show_jobs(asked: PageRequest) -> dict[str, Any]:
-    """What lasts longer than a request."""
-    return {"jobs": (await asked.read("/jobs"))["jobs"]}
+async def show_jobs(request: PageRequest) -> dict[str, Any]:
+    """Return the background jobs."""
+    return {"jobs": (await request.read("/jobs"))["jobs"]}
 
 
-async def show_certificate(_asked: PageRequest) -> dict[str, Any]:
-    """Its script asks the console."""
+async def show_certificate(_request: PageRequest) -> dict[str, Any]:
+    """Return no values: the page's script loads the certificate from the API."""
     return {}
 
 
-async def show_about(asked: PageRequest) -> dict[str, Any]:
-    """Versions and licences."""
-    return {"about": await asked.read("/about")}
+async def show_about(request: PageRequest) -> dict[str, Any]:
+    """Return the versions and licences for the About page."""
+    return {"about": await request.read("/about")}

@@ -1,4 +1,4 @@
-"""One tag: its value and trend, who changed it, and the panels of features."""
+"""The page of one tag: its value, trend, recent changes and the panels that features add."""
 
 from __future__ import annotations
 
@@ -15,35 +15,40 @@ from gateway.console.page import PageRequest
 CHANGES: Final = 10
 
 
-async def show_tag(asked: PageRequest) -> dict[str, Any]:
-    """What its template needs. Parts that load themselves anew ask for nothing else."""
-    device, tag = (asked.request.path_params[name] for name in ("device", "tag"))
-    row = asked.image.find(f"{device}/{tag}")
-    if row is None and not asked.image.is_live:
-        raise Refused(503, "the gateway does not tell any values now")
+async def show_tag(request: PageRequest) -> dict[str, Any]:
+    """Return the template values for a tag's page.
+
+    A partial refresh fetches only the data for its own part.
+    """
+    device, tag = (request.request.path_params[name] for name in ("device", "tag"))
+    row = request.image.find(f"{device}/{tag}")
+    if row is None and not request.image.is_live:
+        raise Refused(503, "no live values from the gateway")
     if row is None:
         raise Refused(404, f"there is no tag {device}/{tag}")
     if row.tag.writable:  # after a write of 12.4, the page must not show 12 because of the deadband
         row = replace(row, tag=replace(row.tag, decimals=None))
-    if asked.visitor.kind == "display":  # it only looks, also where a viewer may set the tag
+    if request.visitor.kind == "display":  # a display is read-only, even if viewers can write the tag
         row = replace(row, tag=replace(row.tag, writable=False))
-    part = asked.request.headers.get("hx-target", "")
-    found: dict[str, Any] = {"row": row, "details": (), "notices": (), "held": (), "changes": ()}
+    part = request.request.headers.get("hx-target", "")
+    context: dict[str, Any] = {"row": row, "details": (), "notices": (), "held": (), "changes": ()}
     if part != "people":
-        found["details"] = await asked.fill("tag-details")
+        context["details"] = await request.fill("tag-details")
     if part != "way":
-        found |= await _people(asked, row)
-    return found
+        context |= await _people(request, row)
+    return context
 
 
-async def _people(asked: PageRequest, row: Row) -> dict[str, Any]:
-    notices, held, changes = await asyncio.gather(
-        asked.fill("tag-notices"),
-        asked.read("/interventions"),
-        asked.read("/changes", query=f"limit={CHANGES}&tag={quote(row.name)}"),
+async def _people(request: PageRequest, row: Row) -> dict[str, Any]:
+    notices, interventions, changes = await asyncio.gather(
+        request.fill("tag-notices"),
+        request.read("/interventions"),
+        request.read("/changes", query=f"limit={CHANGES}&tag={quote(row.name)}"),
     )
     return {
         "notices": notices,
-        "held": [one for one in held["interventions"] if one["tag"] == row.name],
+        "held": [
+            intervention for intervention in interventions["interventions"] if intervention["tag"] == row.name
+        ],
         "changes": changes["changes"],
     }

@@ -1,4 +1,4 @@
-"""All tags with their values, by device: searched and filtered by what stands in the address."""
+"""The Tags page: all tags with their values, grouped by device and filtered by the URL's query."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from gateway.api.request import Caller, Request
 from gateway.console.page import PageRequest
 from gateway.console.tag_list import TagQuery, find_tags
 
-ROWS_MAX: Final = 100  # in one page: it shows as soon as that of a small site
+ROWS_MAX: Final = 100  # rows per page, so that a large site renders as fast as a small one
 
 
-async def show_tags(asked: PageRequest) -> dict[str, Any]:
-    """What its template needs."""
-    request = Request(caller=Caller(), method="GET", path="", query=asked.request.url.query)
+async def show_tags(page_request: PageRequest) -> dict[str, Any]:
+    """Return the template values for the Tags page."""
+    request = Request(caller=Caller(), method="GET", path="", query=page_request.request.url.query)
     query = msgspec.structs.replace(request.fields(TagQuery), limit=ROWS_MAX)
-    found = find_tags(asked.image, query)
+    page = find_tags(page_request.image, query)
     return {
-        "devices": [(name, list(rows)) for name, rows in groupby(found.rows, lambda row: row.group.device)],
-        "count": found.count,
-        "all": len(asked.image),
+        "devices": [(name, list(rows)) for name, rows in groupby(page.rows, lambda row: row.group.device)],
+        "count": page.count,
+        "all": len(page_request.image),
         "query": query,
-        "last": query.first + len(found.rows),
+        "last": query.first + len(page.rows),
         "before": _address(query, max(0, query.first - ROWS_MAX)) if query.first else "",
-        "after": _address(query, query.first + ROWS_MAX) if query.first + ROWS_MAX < found.count else "",
-        "recent": asked.image.recent,
+        "after": _address(query, query.first + ROWS_MAX) if query.first + ROWS_MAX < page.count else "",
+        "recent": page_request.image.recent,
     }
 
 
 def _address(query: TagQuery, first: int) -> str:
-    """Of another part of the same list."""
+    """Return the URL of the same list, starting at row `first`."""
     fields = {"find": query.find, "device": query.device, "link": query.link, "only": query.only}
     return "tags?" + urlencode({name: text for name, text in fields.items() if text} | {"from": first})

@@ -1,4 +1,4 @@
-"""What people do to alarms, judged. Pure."""
+"""Validates operator actions on alarms and computes their effect. No I/O."""
 
 from __future__ import annotations
 
@@ -13,32 +13,32 @@ COMMENT_CHARACTERS_MAX: Final = 1000
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
-    """What somebody wants done to one alarm or several."""
+    """An operator's request to act on one or more alarms."""
 
     action: AlarmAction
     by: str
     comment: str = ""
-    for_ns: int = 0  # of SHELVE
-    once: bool = False  # of SHELVE: until it clears, if that is sooner
-    sequence: int | None = None  # of the state that he saw
+    for_ns: int = 0  # for SHELVE: the duration
+    once: bool = False  # for SHELVE: also unshelve as soon as the alarm clears
+    sequence: int | None = None  # sequence number of the alarm state that the operator saw
 
 
 def objection(request: Request, state: AlarmState, *, shelve_max_ns: int) -> str:
-    """Why it is not done; empty if it is."""
+    """Return the reason for rejecting the request, or an empty string if it is allowed."""
     action, name = request.action, state.name
     if len(request.comment) > COMMENT_CHARACTERS_MAX:
         return (
-            f"found a comment of {len(request.comment)} characters, expected {COMMENT_CHARACTERS_MAX} at most"
+            f"found a comment of {len(request.comment)} characters, expected at most {COMMENT_CHARACTERS_MAX}"
         )
     if request.sequence is not None and state.onset_sequence > request.sequence:
-        return f"{name} became active again since"
+        return f"{name} has become active again in the meantime"
     if action is AlarmAction.COMMENT:
-        return "" if request.comment else "found no comment, expected some words"
+        return "" if request.comment else "found no comment, expected a non-empty text"
     if action is AlarmAction.SHELVE:
         if 0 < request.for_ns <= shelve_max_ns:
             return ""
-        found = duration_text(request.for_ns) if request.for_ns > 0 else "no time"
-        return f"found {found}, expected {duration_text(shelve_max_ns)} at most, as `alarms: shelve_max` says"
+        duration = duration_text(request.for_ns) if request.for_ns > 0 else "no duration"
+        return f"found {duration}, expected at most {duration_text(shelve_max_ns)} (`alarms: shelve_max`)"
     return _objection_by_state(action, state)
 
 
@@ -48,20 +48,20 @@ def _objection_by_state(action: AlarmAction, state: AlarmState) -> str:
         if not state.is_retained:
             return f"{name} is normal: there is nothing to acknowledge"
         is_done = state.is_acknowledged and not state.is_latched
-        return f"{name} was acknowledged before" if is_done else ""
+        return f"{name} is already acknowledged" if is_done else ""
     if action is AlarmAction.CONFIRM:
         if not state.is_acknowledged:
-            return f"{name} is not acknowledged yet: that comes first"
+            return f"{name} must be acknowledged first"
         return f"{name} has nothing to confirm" if state.is_confirmed else ""
     if action is AlarmAction.UNSHELVE:
         return f"{name} is not shelved" if state.shelved_until_ns is None else ""
     if action is AlarmAction.OUT_OF_SERVICE:
-        return f"{name} is out of service already" if state.is_out_of_service else ""
-    return "" if state.is_out_of_service else f"{name} is in service"
+        return f"{name} is already out of service" if state.is_out_of_service else ""
+    return "" if state.is_out_of_service else f"{name} is already in service"
 
 
 def changes(request: Request, now_ns: int) -> dict[str, Any]:
-    """What it changes of a state. `now_ns`: wall clock."""
+    """Return the fields of the alarm state that the request changes. `now_ns` is wall-clock time."""
     by_action: dict[AlarmAction, dict[str, Any]] = {
         AlarmAction.ACKNOWLEDGE: {"is_acknowledged": True, "is_latched": False},
         AlarmAction.CONFIRM: {"is_confirmed": True},

@@ -1,4 +1,4 @@
-"""One alarm: what the configuration or a device says of it, and how it is now."""
+"""A single alarm: its definition, from the configuration or a device, and its current state."""
 
 from __future__ import annotations
 
@@ -13,14 +13,17 @@ from gateway.core.quality import BAD, GOOD, NOT_YET_READ, Quality
 
 
 class ClockReading(msgspec.Struct, frozen=True, gc=False):
-    """Now, by both clocks. Delays go by the monotonic one, what people read by the other."""
+    """The current time on both clocks.
+
+    Delays use the monotonic clock, and displayed times use the wall clock.
+    """
 
     wall_ns: int
     monotonic_ns: int
 
 
 class Reading(msgspec.Struct, frozen=True, gc=False):
-    """The value that an alarm is about, as it was read last."""
+    """The most recently read value of an alarm's source."""
 
     value: AlarmValue = None
     quality: Quality = GOOD
@@ -28,19 +31,21 @@ class Reading(msgspec.Struct, frozen=True, gc=False):
 
 
 class Limit(msgspec.Struct, frozen=True, kw_only=True):
-    """Active beyond `at`. Once active, it is over at `clears_at`."""
+    """A limit condition with hysteresis: it becomes active beyond `at` and clears at `clears_at`."""
 
     at: float
     clears_at: float
     is_above: bool
 
     def holds(self, value: float, *, is_active: bool) -> bool:
-        """Whether the value is beyond the limit that counts now."""
+        """Return whether the value is beyond the threshold that applies in the current state."""
         bound = self.clears_at if is_active else self.at
         return value > bound if self.is_above else value < bound
 
     def calm(self, *, is_active: bool, holds: bool) -> tuple[float, float]:
-        """The lowest and the highest value with which `holds` stays what it is."""
+        """Return the range of values, as (lowest, highest), within which the result of `holds` does not
+        change.
+        """
         bound = self.clears_at if is_active else self.at
         if self.is_above:
             return (math.nextafter(bound, math.inf), math.inf) if holds else (-math.inf, bound)
@@ -48,25 +53,27 @@ class Limit(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class State(msgspec.Struct, frozen=True, kw_only=True):
-    """Active at one of these values, or while one of these bits is set."""
+    """A state condition: active while the value is one of `values`, or any of `bits` is set."""
 
     values: tuple[AlarmValue, ...] = ()
     bits: int = 0
 
     def holds(self, value: AlarmValue) -> bool:
-        """Whether it is one of them."""
+        """Return whether the value meets the condition."""
         return value in self.values or (self.bits != 0 and isinstance(value, int) and value & self.bits != 0)
 
 
 class Rate(msgspec.Struct, frozen=True, kw_only=True):
-    """Active while the value has changed by more than `limit` within the time just past."""
+    """A rate-of-change condition: active while the value has changed by more than `limit` in the last
+    `over_ns`.
+    """
 
     limit: float
     over_ns: int
 
 
 class Silence(msgspec.Struct, frozen=True, kw_only=True):
-    """Active once there was no value for so long."""
+    """A no-data condition: active once no value has arrived for `after_ns`."""
 
     after_ns: int
 
@@ -75,7 +82,7 @@ Check: TypeAlias = Limit | State | Rate | Silence
 
 
 class AlarmSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """What makes an alarm, and what people read of it. `check` is None for what a device reports itself."""
+    """An alarm's condition and description. `check` is None for an alarm that a device reports itself."""
 
     source: str
     condition: str
@@ -90,40 +97,41 @@ class AlarmSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """As `AlarmState.name`."""
+        """The alarm's name, `source:condition`, as in `AlarmState.name`."""
         return f"{self.source}:{self.condition}"
 
     @property
     def limit(self) -> float | None:
-        """The number that people set."""
+        """The configured threshold of a limit or rate alarm, otherwise None."""
         if isinstance(self.check, Limit):
             return self.check.at
         return self.check.limit if isinstance(self.check, Rate) else None
 
 
 class Alarm:
-    """One alarm at work. Only `AlarmRegister` changes its state."""
+    """The runtime state of one alarm. Only `AlarmRegister` changes its state."""
 
     __slots__ = ("bad_since_ns", "due_ns", "reading", "spec", "state", "turned_ns")
 
     def __init__(self, spec: AlarmSpec, before: AlarmState | None = None) -> None:
-        """`before`: how it was, where it was there before."""
+        """`before` is the alarm's previous state, if it has one."""
         self.spec = spec
         self.state = self._described(before or AlarmState(source=spec.source, condition=spec.condition))
         self.reading = Reading()
-        self.turned_ns: int | None = None  # since when the condition says otherwise than the state; monotonic
-        self.bad_since_ns: int | None = None  # when a bad value paused the running delay; monotonic
-        self.due_ns: int | None = None  # when `AlarmRegister.due` looks at it
+        # monotonic time since which the condition has differed from the state
+        self.turned_ns: int | None = None
+        self.bad_since_ns: int | None = None  # monotonic time at which a bad value paused the running delay
+        self.due_ns: int | None = None  # when `AlarmRegister.due` next evaluates the alarm
 
     def describe(self, spec: AlarmSpec) -> None:
-        """From now on this is what people read of it."""
+        """Replace the alarm's definition and update the descriptive fields of its state."""
         self.spec = spec
         self.state = self._described(self.state)
 
     def _described(self, state: AlarmState) -> AlarmState:
         spec = self.spec
-        said = (spec.priority, spec.text, spec.unit, spec.limit, spec.group)
-        if said == (state.priority, state.text, state.unit, state.limit, state.group):
+        description = (spec.priority, spec.text, spec.unit, spec.limit, spec.group)
+        if description == (state.priority, state.text, state.unit, state.limit, state.group):
             return state
         return msgspec.structs.replace(
             state,
@@ -135,13 +143,13 @@ class Alarm:
         )
 
     def wait_for_value(self) -> None:
-        """Nothing was read yet: nobody knows whether the condition holds."""
+        """Mark the value as not yet read, so it is unknown whether the condition holds."""
         self.reading = Reading(quality=BAD | NOT_YET_READ)
         if self.is_listed:
             self.state = msgspec.structs.replace(self.state, quality=self.reading.quality)
 
     def shown(self) -> AlarmState:
-        """Its state with the quality of today: changes of that are told only of what is in the list."""
+        """Return the state with the current quality. Quality changes are only published for listed alarms."""
         quality = self.reading.quality
         if self.is_listed or quality == self.state.quality:
             return self.state
@@ -149,7 +157,7 @@ class Alarm:
 
     @property
     def is_listed(self) -> bool:
-        """Whether people see it in the list."""
+        """Whether the alarm appears in the alarm list."""
         return self.state.is_retained or self.state.is_silenced_by_people
 
 
@@ -157,7 +165,9 @@ SAMPLES_MAX: Final = 60
 
 
 class Change:
-    """By how much a value has changed within the time just past, from at most `SAMPLES_MAX` of its values."""
+    """Measures how much a value has changed within a sliding time window, using at most `SAMPLES_MAX`
+    samples.
+    """
 
     __slots__ = ("_over_ns", "_samples")
 
@@ -166,15 +176,17 @@ class Change:
         self._samples: deque[tuple[int, float]] = deque()
 
     def forget(self) -> None:
-        """Nothing is known for a while: it may have changed slowly meanwhile."""
+        """Discard the samples after a gap in the data, during which the value may have changed slowly."""
         self._samples.clear()
 
     def add(self, value: float, now_ns: int) -> float:
-        """The largest distance from one of the values since then; the last one before it counts too."""
+        """Add a sample and return its largest distance from the samples in the window and the last one before
+        it.
+        """
         samples, over_ns = self._samples, self._over_ns
         while len(samples) > 1 and samples[1][0] <= now_ns - over_ns:
             samples.popleft()
-        found = max([abs(value - before) for _, before in samples], default=0.0)
+        distance = max([abs(value - before) for _, before in samples], default=0.0)
         if not samples or now_ns - samples[-1][0] >= over_ns // SAMPLES_MAX:
             samples.append((now_ns, value))
-        return found
+        return distance

@@ -1,10 +1,11 @@
-"""`/v1/alarms`: the list of alarms, and, over the socket of the state, what people do about them.
+"""`/v1/alarms`: the alarm list and, on the state directory's socket, operator actions on alarms.
 
-`GET` shows every alarm that is active, latched, not acknowledged, shelved or out of service.
-`PUT …?do=acknowledge&name=tank/level:high&why=…` does something. `do` is one of `AlarmAction`, `shelve` comes
-with `for=8h` and a reason in `why`, and `name` may come several times and have `*` in it. With `sequence`, an
-alarm that became active since is not changed. The answer has the alarms as they are then, and why some were
-refused.
+`GET` returns every alarm that is active, latched, unacknowledged, shelved or out of service.
+
+`PUT …?do=acknowledge&name=tank/level:high&why=…` performs an action. `do` is an `AlarmAction`; `shelve` needs
+`for=8h` and a reason in `why`. `name` can be repeated and can contain `*`. With `sequence`, an alarm that has
+become active again since then is not changed. The response contains the updated alarms and the reasons for
+any rejections.
 """
 
 from __future__ import annotations
@@ -32,23 +33,29 @@ from gateway.features.alarms.payloads import PATH, AlarmList, AlarmsDone, AlarmS
 
 
 class AlarmBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is to be done about alarms."""
+    """An action to perform on one or more alarms."""
 
     do: Literal["acknowledge", "confirm", "comment", "shelve", "unshelve", "out-of-service", "in-service"]
-    name: Annotated[list[str], about("`tank/level:high`; `*` stands for any text.")]
-    why: Annotated[str, about("A comment. Shelving needs one.")] = ""
-    duration: Annotated[str, about("How long, with `shelve`: `8h`.")] = msgspec.field(default="", name="for")
+    name: Annotated[list[str], about("Alarm names, such as `tank/level:high`; `*` matches any text.")]
+    why: Annotated[str, about("A comment. Required for shelving.")] = ""
+    duration: Annotated[str, about("The duration for `shelve`, such as `8h`.")] = msgspec.field(
+        default="", name="for"
+    )
     sequence: Annotated[
-        int | None, about("That of the alarm as you saw it: one that came again since is not changed.")
+        int | None,
+        about(
+            "The sequence number of the alarm as you saw it. An alarm that has become active again since is "
+            "not changed."
+        ),
     ] = None
 
 
 class _AlarmService(AlarmSource, AlarmRecords, Alarms, Protocol):
-    """The service `alarms`."""
+    """The interface of the `alarms` service that these routes use."""
 
 
 def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
-    """Return the routes of alarms and notifications."""
+    """Return the alarm and notification routes."""
 
     def source(request: Request) -> AlarmSource:
         service = ports.service(_AlarmService)
@@ -59,8 +66,8 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
     def change(request: Request) -> asyncio.Future[Answer]:
         form, execute = request.form(), source(request).execute
         with bad_request():
-            wanted = request_of(form, who=request.caller.name)
-        return called_back(partial(execute, wanted))
+            alarm_request = request_of(form, who=request.caller.name)
+        return called_back(partial(execute, alarm_request))
 
     def explain(request: Request) -> Refused:
         return not_served(request) if ports.service(_AlarmService) is None else explain_list(request, PATH)
@@ -76,7 +83,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             path="/alarms",
             role=Role.VIEWER,
             handle=lambda request: answer(source(request).listed()),
-            summary="The list of alarms.",
+            summary="List the current alarms.",
             served=Listener.API | Listener.V1,
             gives=AlarmList,
         ),
@@ -85,7 +92,7 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             path="/alarms",
             role=Role.OPERATOR,
             handle=change,
-            summary="Acknowledge, confirm, shelve or comment alarms, or take them out of service.",
+            summary="Acknowledge, confirm, shelve or comment on alarms, or take them out of service.",
             served=Listener.API | Listener.SOCKET,
             body=AlarmBody,
             gives=AlarmsDone,

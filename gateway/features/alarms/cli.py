@@ -1,4 +1,4 @@
-"""`gateway alarms`: the list of alarms of a running gateway, and what people do about them."""
+"""`gateway alarms`: list the alarms of a running gateway and act on them."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
 
 _STATE: Final = state_option("directory")
 _NAMES: Final = click.argument("names", metavar="NAME...", nargs=-1, required=True)
-_WHY: Final = click.option("--why", default="", help="A comment, in a few words.")
-_REASON: Final = click.option("--why", required=True, help="The reason, in a few words.")
-_MISSING: Final = "this gateway has no alarms: see `alarm` of tags in its configuration"
+_WHY: Final = click.option("--why", default="", help="A short comment.")
+_REASON: Final = click.option("--why", required=True, help="A short reason.")
+_MISSING: Final = "this gateway has no alarms: add `alarm` to a tag in its configuration"
 
 
-def _person(command: Command, why: Callable[[Command], Command] = _WHY) -> Command:
-    for option in (_STATE, BY_OPTION, why, _NAMES):
+def _person(command: Command, why_option: Callable[[Command], Command] = _WHY) -> Command:
+    for option in (_STATE, BY_OPTION, why_option, _NAMES):
         command = option(command)
     return command
 
@@ -36,60 +36,70 @@ def _person_with_reason(command: Command) -> Command:
     return _person(command, _REASON)
 
 
-@click.group(invoke_without_command=True, short_help="List alarms; acknowledge, comment and shelve them.")
+@click.group(invoke_without_command=True, short_help="List, acknowledge, comment on and shelve alarms.")
 @JSON_OPTION
 @_STATE
 @click.pass_context
-def alarms(context: click.Context, as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as click hands it over
-    """List the alarms of a running gateway, the highest priority first, then the newest.
+def alarms(context: click.Context, as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - for click
+    """List the alarms of a running gateway.
 
-    NAME is that of an alarm in the list, such as tank/level:high. A tag or a device stands for all its
-    alarms, and `*` for any text: 'tank-*'.
+    Alarms are sorted by priority, then newest first. NAME is an alarm's name in the list, such as
+    tank/level:high. A tag or device name selects all its alarms, and `*` matches any text: 'tank-*'.
     """
     if context.invoked_subcommand is None:
         write_out("\n".join(listed(directory, as_json=as_json)))
 
 
-@alarms.command(short_help="Say that somebody has seen it.")
+@alarms.command(short_help="Acknowledge alarms.")
 @_person
 def acknowledge(names: tuple[str, ...], **person: Any) -> None:
-    """Say that you have seen alarms. Those that have cleared leave the list."""
+    """Acknowledge alarms. Alarms that have cleared are removed from the list."""
     _ask("acknowledge", names, person)
 
 
-@alarms.command(short_help="Say that the cause was dealt with.")
+@alarms.command(short_help="Confirm that an alarm's cause is resolved.")
 @_person
 def confirm(names: tuple[str, ...], **person: Any) -> None:
-    """Say that the cause of acknowledged alarms was dealt with."""
+    """Confirm that an alarm's cause is resolved. The alarm must be acknowledged first."""
     _ask("confirm", names, person)
 
 
 @alarms.command(short_help="Add a comment.")
 @_person
 def comment(names: tuple[str, ...], **person: Any) -> None:
-    """Add the comment of --why to alarms. Nothing else changes."""
+    """Add the --why text to alarms as a comment. Their state does not change."""
     _ask("comment", names, person)
 
 
-@alarms.command(short_help="Silence alarms for some time.")
-@click.option("--for", "duration", metavar="DURATION", default="8h", show_default=True, help="How long.")
+@alarms.command(short_help="Silence alarms for a limited time.")
+@click.option(
+    "--for",
+    "duration",
+    metavar="DURATION",
+    default="8h",
+    show_default=True,
+    help="How long to shelve the alarms.",
+)
 @_person_with_reason
 def shelve(names: tuple[str, ...], duration: str, **person: Any) -> None:
-    """Silence alarms for some time. Their tags are read and sent as before."""
+    """Silence alarms for a limited time. Their tags are still read and published."""
     _ask("shelve", names, person, **{"for": duration})
 
 
-@alarms.command(short_help="End shelving.")
+@alarms.command(short_help="Unshelve alarms.")
 @_person
 def unshelve(names: tuple[str, ...], **person: Any) -> None:
-    """End the shelving of alarms before its time."""
+    """Unshelve alarms before their shelving expires."""
     _ask("unshelve", names, person)
 
 
-@alarms.command("out-of-service", short_help="Silence alarms until they are returned to service.")
+@alarms.command("out-of-service", short_help="Take alarms out of service.")
 @_person
 def out_of_service(names: tuple[str, ...], **person: Any) -> None:
-    """Silence alarms until `gateway alarms in-service`. Their tags are read and sent as before."""
+    """Take alarms out of service.
+
+    They stay silenced until `gateway alarms in-service`. Their tags are still read and published.
+    """
     _ask("out-of-service", names, person)
 
 
@@ -100,66 +110,69 @@ def in_service(names: tuple[str, ...], **person: Any) -> None:
     _ask("in-service", names, person)
 
 
-def _ask(action: str, names: tuple[str, ...], person: dict[str, Any], **fields: str) -> None:
+def _ask(action: str, names: tuple[str, ...], options: dict[str, Any], **fields: str) -> None:
 
-    directory = person.pop("directory")
-    tell_done(*ask(action, names, directory, {**person, **fields}))
+    directory = options.pop("directory")
+    tell_done(*ask(action, names, directory, {**options, **fields}))
 
 
 def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
-    """The list of alarms, a line each. Raises `GatewayError`."""
+    """Fetch the alarm list and yield one line per alarm. Raises `GatewayError`."""
     from gateway.features.alarms.payloads import PATH, AlarmList
     from gateway.terminal.control_client import call
 
     body = call("GET", PATH, state, {}, missing=_MISSING)
-    found = msgspec.json.decode(body, type=AlarmList)
+    alarm_list = msgspec.json.decode(body, type=AlarmList)
     if as_json:
-        yield from (msgspec.json.encode(one).decode() for one in found.alarms)
+        yield from (msgspec.json.encode(alarm).decode() for alarm in alarm_list.alarms)
     else:
-        yield from lines_of(found)
+        yield from lines_of(alarm_list)
 
 
-def lines_of(found: AlarmList) -> Iterator[str]:
-    """For people: those that are silenced are at the end."""
-    if found.flood:
-        yield "A flood of alarms: look at the urgent ones first."
-    if not found.alarms:
+def lines_of(alarm_list: AlarmList) -> Iterator[str]:
+    """Format the alarm list as a table, with silenced alarms last."""
+    if alarm_list.flood:
+        yield "Alarm flood: handle the urgent alarms first."
+    if not alarm_list.alarms:
         yield "no alarms"
         return
-    heard, silenced = found.parts()
+    unsilenced, silenced = alarm_list.parts()
     head = ("PRIORITY", "SINCE", "STATE", "NAME", "VALUE", "TEXT")
-    yield from table([head, *map(_row, (*heard, *silenced))])
+    yield from table([head, *map(_row, (*unsilenced, *silenced))])
 
 
-def _row(one: AlarmView) -> tuple[str, ...]:
-    cells = (one.priority, one.since, one.state, one.name, one.value_text(), one.notes())
-    return tuple([" ".join(text.split()) for text in cells])  # a device's text may have several lines
+def _row(alarm: AlarmView) -> tuple[str, ...]:
+    cells = (alarm.priority, alarm.since, alarm.state, alarm.name, alarm.value_text(), alarm.notes())
+    return tuple([" ".join(text.split()) for text in cells])  # a device's alarm text can contain line breaks
 
 
 def ask(
     action: str, names: Sequence[str], state: Path | None, fields: Mapping[str, str]
 ) -> tuple[list[str], tuple[str, ...]]:
-    """Have something done: what is so now, and why some were refused. Raises `GatewayError`."""
+    """Request an action on alarms. Return their new states as text, and the reasons for any rejections.
+
+    Raises `GatewayError`.
+    """
     from gateway.features.alarms.payloads import PATH, AlarmsDone
     from gateway.terminal.control_client import call
 
-    given = {name: text for name, text in fields.items() if text}
+    params = {name: text for name, text in fields.items() if text}
     done = msgspec.json.decode(
-        call("PUT", PATH, state, {"do": action, "name": names, **given}, missing=_MISSING), type=AlarmsDone
+        call("PUT", PATH, state, {"do": action, "name": names, **params}, missing=_MISSING), type=AlarmsDone
     )
-    return [_said(one) for one in done.alarms], done.refused
+    return [_said(alarm) for alarm in done.alarms], done.refused
 
 
-def _said(one: AlarmView) -> str:
-    until = f" until {one.shelved_until}" if one.shelved_until else ""
-    return f"{one.name} is {one.state}{until}"
+def _said(alarm: AlarmView) -> str:
+    until = f" until {alarm.shelved_until}" if alarm.shelved_until else ""
+    return f"{alarm.name} is {alarm.state}{until}"
 
 
 class Hooks(CommandHooks):
-    """The alarms in `gateway watch`."""
+    """Adds alarms to `gateway watch`."""
 
     def watch_pages(self) -> Mapping[str, PageReader]:
-        """Return the page `alarms`."""
+        """Return the `alarms` page."""
         return {"alarms": _read_page}
 
     def watch_lines(self, status: Status) -> Iterator[NoticeLine]:
@@ -180,14 +193,14 @@ def _read_page(client: GatewayClient, status: Status) -> Page:
 
     try:
         return alarms_page(status, client.get(PATH, AlarmList))
-    except Refused as refused:
-        if refused.code != HTTPStatus.NOT_FOUND:  # the site defines no alarms
+    except Refused as error:
+        if error.code != HTTPStatus.NOT_FOUND:  # the site defines no alarms
             raise
         return alarms_page(status, AlarmList(alarms=()))
 
 
 def alarms_page(status: Status, listed: AlarmList) -> Page:
-    """Return the alarms in the order of `gateway alarms`."""
+    """Build the `gateway watch` page of alarms, in the same order as `gateway alarms`."""
     columns = ("priority", "since", "state", "alarm", "value", "")
     active, silenced = listed.parts()
     rows = [
@@ -196,9 +209,9 @@ def alarms_page(status: Status, listed: AlarmList) -> Page:
     rows += [_page_row(alarm, "silenced") for alarm in silenced]
     alarms = "1 alarm" if len(active) == 1 else f"{len(active)} alarms"
     waiting = sum(not alarm.acknowledged for alarm in active)
-    head = f"{status.gateway}  {alarms}, {waiting} not acknowledged, {len(silenced)} silenced"
+    head = f"{status.gateway}  {alarms}, {waiting} unacknowledged, {len(silenced)} silenced"
     if listed.flood:
-        head += "  A flood of alarms: look at the urgent ones first."
+        head += "  Alarm flood: handle the urgent alarms first."
     return Page(head, columns, tuple(rows), "no alarms")
 
 

@@ -1,4 +1,4 @@
-"""The planner of alarms. Every site imports it, so it loads the rest of the feature only if needed."""
+"""The alarm planner. Every site imports it, so it loads the rest of the feature only if needed."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ if TYPE_CHECKING:
 
 
 def has_own_alarms(site: Site) -> bool:
-    """Return whether the gateway raises alarms about itself: only if a person can see them."""
+    """Return whether the gateway raises system alarms about itself.
+
+    It does so only if a user can see them.
+    """
     if not site.sections & {"alarms", "console"} and _notify_of(site) is None:
         return False
     from gateway.features.alarms.config import alarms_of
@@ -70,7 +73,7 @@ def _plan(compiled: PlanInput) -> AlarmPlan | None:
 
 
 def _warnings(site: Site, plan: AlarmPlan | None) -> Iterable[Problem]:
-    """Return whatever keeps alarms from their recipients."""
+    """Return warnings about anything that would prevent alarms from reaching their recipients."""
     notify = _notify_of(site)
     if notify is None:
         return ()

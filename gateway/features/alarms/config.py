@@ -1,4 +1,4 @@
-"""The section `alarms`."""
+"""The `alarms` section of the configuration."""
 
 from __future__ import annotations
 
@@ -17,59 +17,60 @@ _SHELVE_MAX: Final = "30d"
 
 
 class AlarmPublish(Model):
-    """Where changes of alarms are sent."""
+    """A rule that publishes alarm changes to an uplink."""
 
     uplink: Name = Field(description="Name of the uplink.")
     topic: Text = Field(
         min_length=1,
         description="Topic. It can contain {gateway}, {site}, {device}, {tag}, {condition} and {priority}. "
-        "An alarm of a device has no tag: the level with {tag} is left out.",
+        "For a device alarm, which has no tag, the topic level with {tag} is omitted.",
     )
     match: Patterns = Field(
         ("*/*",),
-        description="Patterns of device/tag, as in `publish`. Alarms of a device itself match where the tag "
-        "is `*`.",
+        description="device/tag patterns, as in `publish`. A device alarm matches a pattern whose tag "
+        "part is `*`.",
     )
-    priority: Priority = Field("low", description="Lowest priority that is sent.")
+    priority: Priority = Field("low", description="Lowest priority that is published.")
     qos: Literal[0, 1] | None = Field(None, description="MQTT quality of service. Default: the uplink's.")
 
 
 class AlarmCommands(Model):
-    """A topic on which people acknowledge, comment and shelve alarms."""
+    """A topic on which clients acknowledge, comment on and shelve alarms."""
 
     uplink: Name = Field(description="Name of the uplink.")
-    topic: Text = Field(
-        min_length=1, description="Topic of the commands. It can contain {gateway} and {site}."
+    topic: Text = Field(min_length=1, description="Command topic. It can contain {gateway} and {site}.")
+    reply: Text = Field("", description="Topic for the JSON responses. Default: no responses are sent.")
+    qos: Literal[0, 1] = Field(
+        1, description="MQTT quality of service of the subscription and the responses."
     )
-    reply: Text = Field("", description="Topic of the answers, which are JSON. Default: no answers.")
-    qos: Literal[0, 1] = Field(1, description="MQTT quality of service of the subscription and the answers.")
 
 
 class AlarmsSection(Model):
-    """Alarms of the whole gateway."""
+    """Gateway-wide alarm settings."""
 
     publish: tuple[AlarmPublish, ...] = Field(
-        (), strict=False, description="Where changes of alarms are sent. Every matching rule applies."
+        (), strict=False, description="Rules that publish alarm changes. Every matching rule applies."
     )
     commands: tuple[AlarmCommands, ...] = Field(
-        (), strict=False, description="Topics on which alarms are acknowledged, commented and shelved."
+        (), strict=False, description="Topics on which clients acknowledge, comment on and shelve alarms."
     )
     own: bool = Field(
         True,
-        description="Whether there are alarms about the gateway itself: links, uplinks, disk, clock and "
-        "certificates. They come with a section `alarms`, `notify` or `console`.",
+        description="Whether to raise system alarms about the gateway itself: links, uplinks, disk, clock "
+        "and certificates. They require an `alarms`, `notify` or `console` section.",
     )
     flood: int = Field(
         10,
         ge=0,
         le=100_000,
-        description="More new alarms than this within ten minutes are a flood; 0: never.",
+        description="An alarm flood starts when more than this many alarms are raised within ten minutes. 0 "
+        "disables flood detection.",
     )
     shelve_max_ns: Annotated[int, Duration("1m", _SHELVE_MAX)] = Field(
         "24h",
         validate_default=True,
         alias="shelve_max",
-        description="Longest time that an alarm can be shelved.",
+        description="Longest time for which an alarm can be shelved.",
     )
 
 
@@ -83,12 +84,12 @@ class AlarmRule(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AlarmsSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """The section, and its checked `publish` rules."""
+    """The `alarms` section with its validated `publish` rules."""
 
     section: AlarmsSection
     rules: tuple[AlarmRule, ...] = ()
 
 
 def alarms_of(site: Site) -> AlarmsSpec:
-    """Return the site's section, or the defaults: tags can have alarms without it."""
+    """Return the site's `alarms` section, or the defaults, because tags can have alarms without it."""
     return site.section(AlarmsSpec) or AlarmsSpec(section=AlarmsSection.model_validate({}))

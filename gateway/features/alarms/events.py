@@ -1,4 +1,4 @@
-"""Changes of alarms on their way to uplinks: kept in the journal as events of one point, sent as JSON."""
+"""Publishes alarm changes to uplinks. They are journalled as events of one point and sent as JSON."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ WAITING_MAX: Final = 10_000
 WAITING: Final = Bound(
     noun="alarm_waiting",
     unit="changes",
-    what="changes of alarms that wait because the journal takes nothing",
-    beyond="the oldest is dropped; the list of alarms has the newest state",
+    what="alarm changes that are queued while the journal is blocked",
+    beyond="the oldest change is dropped; the alarm list still has the latest state",
     holds=("AlarmEvents._waiting",),
 )
 
 
 class AlarmEvents:
-    """Hands changes to the journal, in order."""
+    """Queues alarm changes and writes them to the journal in order."""
 
     def __init__(
         self, *, note: Callable[[Batch], Receipt], is_blocked: Callable[[], bool], clock: Clock
@@ -40,10 +40,10 @@ class AlarmEvents:
         self._clock: Final = clock
         self._waiting: Final[deque[str]] = deque()
         self._dropped = 0
-        self.layout: Layout | None = None  # None: nobody is told
+        self.layout: Layout | None = None  # None if no rule publishes alarms
 
     def add(self, state: AlarmState, before: AlarmState) -> None:
-        """One change. What the plant does to an alarm that people silenced is not sent."""
+        """Queue a change. Changes are not published while an operator has silenced the alarm."""
         if self.layout is None or (state.is_silenced_by_people and before.is_silenced_by_people):
             return
         if len(self._waiting) >= WAITING_MAX:
@@ -53,11 +53,11 @@ class AlarmEvents:
 
     @property
     def are_waiting(self) -> bool:
-        """Whether `flush` has something to do."""
+        """Whether any changes are queued for `flush`."""
         return bool(self._waiting)
 
     def flush(self) -> None:
-        """Write what waits, unless the journal takes nothing now."""
+        """Write the queued changes to the journal, unless it is blocked."""
         waiting, layout = self._waiting, self.layout
         if not waiting or layout is None or self._is_blocked():
             return
@@ -74,24 +74,25 @@ class AlarmEvents:
         self._note(batch)
 
     def level(self) -> Level:
-        """What is bounded here."""
+        """Return the queue's depth, limit and drop count."""
         return WAITING.at(len(self._waiting), WAITING_MAX, self._dropped)
 
 
 class AlarmMessages:
-    """One rule of `alarms: publish:`: topic and payload of each change that it is about."""
+    """Builds the topic and payload of each alarm change that matches one `alarms: publish:` rule."""
 
     def __init__(self, rule: AlarmRule, names: Mapping[str, str]) -> None:
-        """`names`: of gateway and site."""
+        """`names` holds the gateway and site names for the topic's placeholders."""
         self._topic: Final = rule.model.topic
         self._least: Final = AlarmPriority[rule.model.priority.upper()]
         self._match: Final = Match(rule.model.match, ())
         self._names: Final = dict(names)
         self._read: Final = msgspec.json.Decoder(AlarmView).decode
 
-    def messages(self, batch: Batch, *, historical: bool) -> list[tuple[bytes, bytes]]:  # noqa: ARG002 - each says its time
-        """As `Route.messages`."""
-        found: list[tuple[bytes, bytes]] = []
+    # each says its time
+    def messages(self, batch: Batch, *, historical: bool) -> list[tuple[bytes, bytes]]:  # noqa: ARG002
+        """Return (topic, payload) for each matching change in the batch. Implements `Route.messages`."""
+        result: list[tuple[bytes, bytes]] = []
         for text in batch.values:
             if not isinstance(text, str):
                 continue
@@ -107,5 +108,5 @@ class AlarmMessages:
                 "condition": view.condition,
                 "priority": view.priority,
             }
-            found.append((topic_of(self._topic, names).encode(), text.encode()))
-        return found
+            result.append((topic_of(self._topic, names).encode(), text.encode()))
+        return result

@@ -1,4 +1,4 @@
-"""The parts of the alarms feature. See `gateway.core.feature`."""
+"""The declaration of the alarms feature. See `gateway.core.feature`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FEATURE: Final = Feature(
         ),
     },
     compile="compiling:PLANNER",
-    compile_always=True,  # tags and drivers have alarms without a section
+    compile_always=True,  # tags and drivers can have alarms without an `alarms` section
     routes=dict.fromkeys(("/v1/alarms", "/api/v1/alarms", "/api/v1/notifications"), "api:routes"),
     pages=("pages:PAGES",),
     commands={"alarms": CliCommand("cli:alarms", "operate")},

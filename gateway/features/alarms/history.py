@@ -1,4 +1,4 @@
-"""What alarms did: a line for each time that one became active or was over, for people who look back."""
+"""The alarm history: one record for each time that an alarm is raised or clears."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ WAITING_MAX: Final = 10_000
 WAITING: Final = Bound(
     noun="alarm_history_waiting",
     unit="changes",
-    what="changes of alarms that are not in the history of alarms yet",
-    beyond="the oldest is left out of the history",
+    what="alarm changes that have not been written to the alarm history yet",
+    beyond="the oldest change is omitted from the history",
     holds=("AlarmHistory._waiting",),
 )
 
 
 class AlarmChange(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One line of JSON."""
+    """A history record of an alarm being raised or clearing, stored as one line of JSON."""
 
     time_ms: int
     name: str
@@ -42,7 +42,10 @@ class AlarmChange(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 class AlarmHistory:
-    """Files `audit/alarm-history-*`, written without a sync: what a power cut takes is no command."""
+    """Writes and reads the `audit/alarm-history-*` files.
+
+    Writes are not synced, because a power cut loses only history records here, not commands.
+    """
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
         self._filesystem: Final = filesystem
@@ -52,7 +55,7 @@ class AlarmHistory:
         self._series: Final = Series(filesystem, self._directory, _STEM)
 
     def add(self, state: AlarmState) -> None:
-        """It became active, or is over."""
+        """Queue a record for an alarm that has been raised or has cleared."""
         if len(self._waiting) >= WAITING_MAX:
             self._waiting.popleft()
             self._dropped += 1
@@ -70,21 +73,24 @@ class AlarmHistory:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether `write` has something to do."""
+        """Whether any records are queued for `write`."""
         return bool(self._waiting)
 
     def write(self) -> None:
-        """What waits. Blocks; a disk that refuses is told by others."""
+        """Write the queued records.
+
+        Blocks. A disk error is only logged, because other components report it.
+        """
         lines = [self._waiting.popleft() for _ in range(len(self._waiting))]
         if not lines:
             return
         try:
             self._series.write(*lines, sync=False)
         except StorageError as error:
-            _log.warning("changes of alarms are missing in their history", extra={"reason": str(error)})
+            _log.warning("cannot write alarm changes to the alarm history", extra={"reason": str(error)})
 
     def read(self, since_ms: int) -> Iterator[AlarmChange]:
-        """Oldest first. Blocks. Raises `StorageError`."""
+        """Yield the changes since `since_ms`, oldest first. Blocks. Raises `StorageError`."""
         self.write()
         with closing(Series(self._filesystem, self._directory, _STEM)) as series:
             lines, _ = series.open()
@@ -92,17 +98,17 @@ class AlarmHistory:
         for line in lines:
             try:
                 change = decode(line)
-            except msgspec.MsgspecError:  # torn by a power cut
+            except msgspec.MsgspecError:  # truncated by a power cut
                 continue
             if change.time_ms >= since_ms:
                 yield change
 
     def level(self) -> Level:
-        """What is bounded here."""
+        """Return the queue's depth, limit and drop count."""
         return WAITING.at(len(self._waiting), WAITING_MAX, self._dropped)
 
     def close(self) -> None:
-        """Write what waits, and give the file back. Blocks."""
+        """Write the queued records and close the file. Blocks."""
         self.write()
         self._series.close()
 

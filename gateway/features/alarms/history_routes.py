@@ -1,4 +1,4 @@
-"""Alarms for people who look back, and who is told of them."""
+"""API routes for the alarm history, the horn and notification recipients."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from gateway.core.role import Role
 from gateway.features.alarms.payloads import AlarmCounts, NotificationWarnings, RecipientStatus
 
 TEN_MINUTES_MS: Final = 600_000
-CHANGES_MAX: Final = 1000  # in one answer, the newest
+CHANGES_MAX: Final = 1000  # per response; the newest are returned
 FREQUENT: Final = 10
 
 
 class AlarmChangeView(msgspec.Struct, frozen=True, kw_only=True):
-    """An alarm became active, or was over."""
+    """A history record of an alarm being raised or clearing."""
 
     time_ms: int
     name: str
@@ -34,7 +34,7 @@ class AlarmChangeView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FrequentAlarm(msgspec.Struct, frozen=True, kw_only=True):
-    """How often one became active."""
+    """How often an alarm was raised in the period."""
 
     name: str
     text: str
@@ -42,12 +42,12 @@ class FrequentAlarm(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AlarmHistoryView(msgspec.Struct, frozen=True, kw_only=True):
-    """Newest first."""
+    """The alarm history of a period, with statistics. Changes are listed newest first."""
 
     hours: float
-    count: int  # of alarms that became active in that time
+    count: int  # number of alarms raised in the period
     most_in_ten_minutes: int
-    last_ten_minutes: int  # that became active then
+    last_ten_minutes: int  # number of alarms raised in the last ten minutes
     frequent: tuple[FrequentAlarm, ...]
     changes: tuple[AlarmChangeView, ...]
 
@@ -56,7 +56,7 @@ class HornView(msgspec.Struct, frozen=True, kw_only=True):
     """Whether a console should sound its horn."""
 
     sounding: bool  # an alarm is unacknowledged, and neither shelved nor out of service
-    unacknowledged: int | None  # how many are; null for a locked session
+    unacknowledged: int | None  # number of unacknowledged alarms; null for a locked session
 
 
 class _Asked(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,7 +64,7 @@ class _Asked(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Change(Protocol):
-    """One line of the history."""
+    """The fields of an alarm history record."""
 
     time_ms: int
     name: str
@@ -76,26 +76,29 @@ class _Change(Protocol):
 
 
 class AlarmRecords(Protocol):
-    """The history and the counts of the alarm service."""
+    """The part of the alarm service that provides history and counts."""
 
     async def past(self, since_ms: int) -> Sequence[_Change]:
-        """Every change since then, oldest first."""
+        """Return every alarm change since `since_ms`, oldest first."""
         ...
 
     def status(self) -> object:
-        """Return its `AlarmCounts`."""
+        """Return the service's `AlarmCounts`."""
         ...
 
 
 class Notifier(Protocol):
-    """The service that tells people."""
+    """The interface of the service that sends alarm notifications."""
 
     def recipients(self) -> Sequence[msgspec.Struct]:
-        """All of them, with how it went."""
+        """Return the delivery status of every recipient."""
         ...
 
     async def test(self, name: str) -> str:
-        """Send a test and return why it failed, or "". Raises `KeyError`, or `ConfigError` if filtered."""
+        """Send a test notification and return the error, or "" on success.
+
+        Raises `KeyError` for an unknown recipient, or `ConfigError` if it is filtered out.
+        """
         ...
 
     def warnings(self) -> Sequence[str]:
@@ -104,7 +107,7 @@ class Notifier(Protocol):
 
 
 class AlarmRoutes:
-    """`/alarms/history`, `/alarms/horn` and `/notifications`."""
+    """The routes `/alarms/history`, `/alarms/horn` and `/notifications`."""
 
     def __init__(
         self,
@@ -118,14 +121,14 @@ class AlarmRoutes:
         self._clock: Final = clock
 
     def routes(self) -> tuple[Route, ...]:
-        """Of both."""
+        """Return the history, horn and notification routes."""
         return (
             Route(
                 method="GET",
                 path="/alarms/history",
                 role=Role.VIEWER,
                 handle=self._history,
-                summary="What alarms did, and which came most often.",
+                summary="Get the alarm history and the most frequent alarms.",
                 query=_Asked,
                 gives=AlarmHistoryView,
             ),
@@ -135,7 +138,7 @@ class AlarmRoutes:
                 role=Role.VIEWER,
                 for_locked=True,
                 handle=self._horn,
-                summary="Whether an alarm is unacknowledged. A locked session may ask too.",
+                summary="Check whether any alarm is unacknowledged. Also available to locked sessions.",
                 gives=HornView,
             ),
             Route(
@@ -143,7 +146,7 @@ class AlarmRoutes:
                 path="/notifications",
                 role=Role.VIEWER,
                 handle=self._recipients,
-                summary="Who is told of alarms, and whether that works.",
+                summary="List the notification recipients and their delivery status.",
                 gives=tuple[RecipientStatus, ...],
             ),
             Route(
@@ -151,7 +154,8 @@ class AlarmRoutes:
                 path="/notifications/warnings",
                 role=Role.VIEWER,
                 handle=self._warnings,
-                summary="Alarms that can reach no recipient, and recipients that match no alarm.",
+                summary="List the alarms that can reach no recipient, and the recipients that match "
+                "no alarm.",
                 gives=NotificationWarnings,
             ),
             Route(
@@ -159,7 +163,7 @@ class AlarmRoutes:
                 path="/notifications/{name}/test",
                 role=Role.ENGINEER,
                 handle=self._test,
-                summary="Send somebody a message to see whether it arrives.",
+                summary="Send a test notification to a recipient.",
             ),
         )
 
@@ -192,29 +196,31 @@ class AlarmRoutes:
     async def _test(self, request: Request) -> Answer:
         notifying, name = self._notifying(), request.variables["name"]
         if notifying is None:
-            raise Refused(404, "nobody is told of alarms: `notify:` in the configuration says who is")
+            raise Refused(404, "no notifications are configured: add a `notify:` section")
         try:
-            fault = await notifying.test(name)
+            failure = await notifying.test(name)
         except KeyError:
-            raise Refused(404, f"`notify: to:` has no {name}") from None
+            raise Refused(404, f"there is no recipient {name} in `notify: to:`") from None
         except ConfigError as error:
             raise Refused(409, str(error)) from None
-        if fault:
-            raise Refused(502, fault)
+        if failure:
+            raise Refused(502, failure)
         return Answer(204, b"")
 
 
 def summed_up(changes: Iterable[_Change], hours: float, *, now_ms: int) -> AlarmHistoryView:
-    """For people: what is worth a look first."""
+    """Summarise alarm changes: counts, the busiest ten minutes, the most frequent alarms and the newest
+    changes.
+    """
     changes = list(changes)
-    onsets = [one for one in changes if one.active]
-    texts = {one.name: one.text for one in onsets}
-    counts = Counter(one.name for one in onsets)
+    onsets = [onset for onset in changes if onset.active]
+    texts = {onset.name: onset.text for onset in onsets}
+    counts = Counter(onset.name for onset in onsets)
     return AlarmHistoryView(
         hours=hours,
         count=len(onsets),
-        most_in_ten_minutes=_most_within(sorted([one.time_ms for one in onsets]), TEN_MINUTES_MS),
-        last_ten_minutes=sum(one.time_ms > now_ms - TEN_MINUTES_MS for one in onsets),
+        most_in_ten_minutes=_most_within(sorted([onset.time_ms for onset in onsets]), TEN_MINUTES_MS),
+        last_ten_minutes=sum(onset.time_ms > now_ms - TEN_MINUTES_MS for onset in onsets),
         frequent=tuple(
             [
                 FrequentAlarm(name=name, text=texts[name], count=count)
@@ -224,22 +230,22 @@ def summed_up(changes: Iterable[_Change], hours: float, *, now_ms: int) -> Alarm
         changes=tuple(
             [
                 AlarmChangeView(
-                    time_ms=one.time_ms,
-                    name=one.name,
-                    active=one.active,
-                    priority=AlarmPriority(one.priority).name.lower(),
-                    text=one.text,
-                    value=one.value,
-                    unit=one.unit,
+                    time_ms=change.time_ms,
+                    name=change.name,
+                    active=change.active,
+                    priority=AlarmPriority(change.priority).name.lower(),
+                    text=change.text,
+                    value=change.value,
+                    unit=change.unit,
                 )
-                for one in reversed(changes[-CHANGES_MAX:])
+                for change in reversed(changes[-CHANGES_MAX:])
             ]
         ),
     )
 
 
 def _most_within(times_ms: Sequence[int], span_ms: int) -> int:
-    """The most of them in any span of that length. `times_ms`: in order."""
+    """Return the largest number of times in any window of `span_ms`. `times_ms` must be sorted."""
     most = first = 0
     for last, time_ms in enumerate(times_ms):
         while times_ms[first] <= time_ms - span_ms:

@@ -1,6 +1,6 @@
-"""The alarms of one layout: whole scans are compared with the range in which no alarm changes.
+"""Evaluates the alarms of one layout by comparing each value with the range in which no alarm changes state.
 
-As long as every value is within its range, a scan costs a comparison a value, and nothing for an alarm.
+While all values stay within their ranges, a scan costs one comparison per value and nothing per alarm.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ from gateway.features.alarms.register import AlarmRegister
 from gateway.pipeline.flow.report import picker
 
 Range: TypeAlias = tuple[Any, Any]
-_NUMBERS: Final[Range] = (math.inf, -math.inf)  # no number is in it
-_TEXTS: Final[Range] = ("\U0010ffff", "")  # no text
+_NUMBERS: Final[Range] = (math.inf, -math.inf)  # an empty range of numbers
+_TEXTS: Final[Range] = ("\U0010ffff", "")  # an empty range of strings
 _BURST_NS: Final = 5 * NS_PER_S  # older events that arrive within this time of each other form a sequence
 
 
 class _LateOnset(NamedTuple):
-    """An alarm's condition that holds in a sequence of older events."""
+    """An alarm condition that holds during a sequence of older events."""
 
-    reading: Reading  # the first event that met it
-    seen_ns: int  # monotonic: when the last one arrived
+    reading: Reading  # the first event that met the condition
+    seen_ns: int  # monotonic arrival time of the latest event
     is_raised: bool
 
 
 class LayoutAlarms:
-    """`alarms[place]` are those of the layout's column `columns[place]`; none of them is about silence."""
+    """Evaluates the limit, state and rate alarms of a layout. `alarms[i]` belong to column `columns[i]`."""
 
     def __init__(
         self, register: AlarmRegister, columns: Sequence[int], alarms: Sequence[Sequence[Alarm]]
@@ -41,24 +41,28 @@ class LayoutAlarms:
         self._register: Final = register
         self._alarms: Final = tuple(map(tuple, alarms))
         self._columns: Final = tuple(columns)
-        self._place: Final = {column: place for place, column in enumerate(columns)}
+        self._place: Final = {column: slot for slot, column in enumerate(columns)}
         self._pick: Final = picker(self._columns)
         self._changes: Final = {
-            place: [(one, Change(one.spec.check.over_ns)) for one in own if isinstance(one.spec.check, Rate)]
-            for place, own in enumerate(self._alarms)
-            if any(isinstance(one.spec.check, Rate) for one in own)
+            slot: [
+                (alarm, Change(alarm.spec.check.over_ns))
+                for alarm in point_alarms
+                if isinstance(alarm.spec.check, Rate)
+            ]
+            for slot, point_alarms in enumerate(self._alarms)
+            if any(isinstance(alarm.spec.check, Rate) for alarm in point_alarms)
         }
         self._lows: Final[list[Any]] = [_NUMBERS[0]] * len(columns)
         self._highs: Final[list[Any]] = [_NUMBERS[1]] * len(columns)
-        # Of the last scan, if nothing came after it: all values of the layout, and ours.
+        # The last full scan, unless a partial batch followed: all its values, and those with alarms.
         self._whole: tuple[Any, ...] | None = None
         self._values: tuple[Any, ...] | None = None
         self._quality: Quality | tuple[Quality, ...] = 0
         self._late: Final[dict[Alarm, _LateOnset]] = {}
-        self.has_begun = False  # it has seen a value
+        self.has_begun = False  # true once a value has been evaluated
 
     def take(self, batch: Batch, clock: Callable[[], ClockReading]) -> bool:
-        """A batch of the layout. Whether any alarm was looked at."""
+        """Process a batch of this layout. Return whether any alarm was evaluated."""
         if batch.columns is not None:
             return self._take_part(batch, batch.columns, clock)
         if batch.values is self._whole and batch.quality == self._quality and not self._changes:
@@ -70,7 +74,7 @@ class LayoutAlarms:
             rows = list(range(len(values)))
         else:
             rows = [] if values == before else self._outside(values, before)
-            if quality != self._quality:  # what was bad may be good again
+            if quality != self._quality:  # a bad value may have become good again
                 rows = sorted({*rows, *_differing(quality, self._quality, len(values))})
         self._whole, self._values, self._quality = batch.values, values, quality
         if self._changes:
@@ -83,28 +87,28 @@ class LayoutAlarms:
         return True
 
     def _take_part(self, batch: Batch, columns: Sequence[int], clock: Callable[[], ClockReading]) -> bool:
-        """Single points, in their order."""
+        """Process a batch that contains only some columns, in the batch's order."""
         rows = [
-            (row, place)
-            for row, column in enumerate(columns)
-            if (place := self._place.get(column)) is not None
+            (row, slot) for row, column in enumerate(columns) if (slot := self._place.get(column)) is not None
         ]
         if not rows:
             return False
         self._whole = self._values = None
         now = clock()
-        look = self._look_late if batch.cause is Cause.HISTORY else self._look
-        for row, place in rows:
-            look(place, reading_at(batch, row), now)
+        evaluate = self._look_late if batch.cause is Cause.HISTORY else self._look
+        for row, slot in rows:
+            evaluate(slot, reading_at(batch, row), now)
         return True
 
-    def _look_late(self, place: int, reading: Reading, now: ClockReading) -> None:
-        """Judge an event that is older than the current value. It can raise an alarm, but never clears one.
+    def _look_late(self, slot: int, reading: Reading, now: ClockReading) -> None:
+        """Evaluate an event that is older than the current value.
+
+        It can raise an alarm, but never clears one.
 
         The current value follows in the next batch. `on_delay` is measured with the times of the events.
         """
         value = None if reading.quality & BAD else reading.value
-        for alarm in self._alarms[place]:
+        for alarm in self._alarms[slot]:
             check, onset = alarm.spec.check, self._late.pop(alarm, None)
             if onset is not None and now.monotonic_ns - onset.seen_ns > _BURST_NS:
                 onset = None
@@ -123,71 +127,71 @@ class LayoutAlarms:
                 self._late[alarm] = _LateOnset(first, now.monotonic_ns, is_raised)
 
     def each_second(self, now: ClockReading) -> None:
-        """A value that comes only when it changes stands still meanwhile."""
-        for place, changes in self._changes.items():
+        """Re-evaluate active rate alarms, so that they clear even if a value is reported only on change."""
+        for slot, changes in self._changes.items():
             if any(alarm.state.is_active for alarm, _ in changes):
-                self._look(place, changes[0][0].reading, now)
+                self._look(slot, changes[0][0].reading, now)
 
     def _outside(self, values: Sequence[Any], before: Sequence[Any]) -> list[int]:
-        """Where an alarm may change. Few values differ from those before, and few leave their range."""
+        """Return the indexes of the values that have changed and are outside their stable range."""
         lows, highs = self._lows, self._highs
         differing = compress(range(len(values)), map(ne, values, before))
         try:
             return [
-                place
-                for place in differing
-                if (value := values[place]) is not None and not lows[place] <= value <= highs[place]
+                slot
+                for slot in differing
+                if (value := values[slot]) is not None and not lows[slot] <= value <= highs[slot]
             ]
-        except TypeError:  # a text where a number was, or the other way round
+        except TypeError:  # a value changed from number to string, or the reverse
             return list(range(len(values)))
 
-    def _look(self, place: int, reading: Reading, now: ClockReading) -> None:
-        """Have each alarm of a point judged, and work out the range in which they stay as they are."""
+    def _look(self, slot: int, reading: Reading, now: ClockReading) -> None:
+        """Evaluate every alarm of a point, and compute the range of values in which none of them changes."""
         self.has_begun = True
         value = reading.value
         if reading.quality & BAD or value is None or value != value:
-            if not reading.quality & BAD:  # no number, whatever was said of it
+            if not reading.quality & BAD:  # a missing value or NaN is bad, whatever its reported quality
                 reading = Reading(quality=BAD | INVALID, source_time_ns=reading.source_time_ns)
-            for alarm in self._alarms[place]:
+            for alarm in self._alarms[slot]:
                 self._register.doubt(alarm, reading, now)
-            for _, change in self._changes.get(place, ()):
+            for _, change in self._changes.get(slot, ()):
                 change.forget()
             return
         low, high = -math.inf, math.inf
-        calm: Range | None = None
+        stable: Range | None = None
         is_pending = False
-        for alarm in self._alarms[place]:
+        for alarm in self._alarms[slot]:
             check = alarm.spec.check
             if isinstance(check, Limit) and isinstance(value, int | float):
                 holds = check.holds(value, is_active=alarm.state.is_active)
                 self._register.judge(alarm, reading, now, holds=holds)
                 is_active = alarm.state.is_active
-                own = check.calm(is_active=is_active, holds=is_active)
-                low, high = max(low, own[0]), min(high, own[1])
+                alarm_range = check.calm(is_active=is_active, holds=is_active)
+                low, high = max(low, alarm_range[0]), min(high, alarm_range[1])
             elif isinstance(check, State):
                 self._register.judge(alarm, reading, now, holds=check.holds(value))
-                calm = (value, value)
+                stable = (value, value)
             is_pending = is_pending or alarm.turned_ns is not None
-        for alarm, change in self._changes.get(place, ()):
+        for alarm, change in self._changes.get(slot, ()):
             check = alarm.spec.check
             if isinstance(check, Rate) and isinstance(value, int | float):
                 moved = change.add(value, now.monotonic_ns)
                 self._register.judge(alarm, reading, now, holds=moved > check.limit)
-        if is_pending:  # until its delay is over, each value counts
-            calm = _TEXTS if isinstance(value, str) else _NUMBERS
-        self._lows[place], self._highs[place] = calm or (low, high)
+        if is_pending:  # evaluate every value until the delay has expired
+            stable = _TEXTS if isinstance(value, str) else _NUMBERS
+        self._lows[slot], self._highs[slot] = stable or (low, high)
 
 
 def _differing(
     new: Quality | tuple[Quality, ...], old: Quality | tuple[Quality, ...], count: int
 ) -> list[int]:
-    one = new if isinstance(new, tuple) else (new,) * count
+    current = new if isinstance(new, tuple) else (new,) * count
     other = old if isinstance(old, tuple) else (old,) * count
-    return [place for place, (now, before) in enumerate(zip(one, other, strict=True)) if now != before]
+    return [slot for slot, (now, before) in enumerate(zip(current, other, strict=True)) if now != before]
 
 
 def reading_at(batch: Batch, row: int) -> Reading:
-    """One value of a batch."""
+    """Return one row of a batch as a `Reading`."""
     quality, time = batch.quality, batch.source_time_ns
     value = batch.values[row]
     return Reading(

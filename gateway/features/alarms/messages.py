@@ -1,4 +1,6 @@
-"""Commands for alarms that come as messages: `{"do": "acknowledge", "name": "tank/level:high"}`."""
+"""Handles alarm commands that arrive from uplinks, such as `{"do": "acknowledge", "name":
+"tank/level:high"}`.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,7 @@ ID_CHARACTERS_MAX: Final = 128
 
 
 def topics(site: Site) -> Iterator[UplinkTopics]:
-    """Yield the topics on which each uplink takes commands for alarms."""
+    """Yield the topics on which each uplink receives alarm commands."""
     names = {"gateway": site.name, "site": site.site}
     for uplink in site.uplinks:
         commands = alarms_of(site).section.commands
@@ -34,26 +36,28 @@ def topics(site: Site) -> Iterator[UplinkTopics]:
 
 
 class AlarmMessages:
-    """Receives the commands for alarms of one uplink.
+    """Receives the alarm commands of one uplink.
 
-    The keys of a message are those of a request to `/v1/alarms`, and `id`, which the answer repeats.
+    A message has the same keys as a request to `/v1/alarms`, and an `id` that the response repeats.
     """
 
     def __init__(self, rules: Mapping[str, AlarmCommands], names: Mapping[str, str], ports: Ports) -> None:
-        """`rules` is by topic. `names` has the names of the gateway and the site, for topics."""
+        """`rules` is keyed by topic. `names` holds the gateway and site names for topic placeholders."""
         self._rules: Final = rules
         self._names: Final = names
         self._ports: Final = ports
         self._under_way = 0
 
     def __call__(self, message: CommandMessage) -> None:
-        """Execute the command, then reply and acknowledge."""
+        """Execute the command, then reply and acknowledge the message."""
         rule, identity = self._rules[message.topic], ""
 
-        def answer(found: AlarmsDone | ErrorBody) -> None:
+        def respond(result: AlarmsDone | ErrorBody) -> None:
             if rule.reply:
-                said = {**msgspec.to_builtins(found), **({"id": identity} if identity else {})}
-                message.reply(topic_of(rule.reply, self._names).encode(), msgspec.json.encode(said), rule.qos)
+                payload = {**msgspec.to_builtins(result), **({"id": identity} if identity else {})}
+                message.reply(
+                    topic_of(rule.reply, self._names).encode(), msgspec.json.encode(payload), rule.qos
+                )
             message.acknowledge()
 
         try:
@@ -64,30 +68,32 @@ class AlarmMessages:
             if alarms is None:
                 raise ValueError("this gateway has no alarms")
             if self._under_way >= AT_ONCE_MAX:
-                raise ValueError(f"{AT_ONCE_MAX} commands for alarms are under way, try again")
+                raise ValueError(
+                    f"too many alarm commands in progress (limit {AT_ONCE_MAX}): try again later"
+                )
         except ValueError as error:
-            answer(ErrorBody(str(error)))
+            respond(ErrorBody(str(error)))
             return
         self._under_way += 1
 
-        def settle(found: AlarmsDone | ErrorBody) -> None:
+        def finish(result: AlarmsDone | ErrorBody) -> None:
             self._under_way -= 1
-            answer(found)
+            respond(result)
 
-        alarms.execute(request, done=settle, refused=lambda _code, why: settle(ErrorBody(why)))
+        alarms.execute(request, done=finish, refused=lambda _code, why: finish(ErrorBody(why)))
 
 
 def _fields(message: CommandMessage) -> dict[str, Any]:
-    """Raises `ValueError`, for people."""
+    """Parse a command's JSON payload. Raises `ValueError` with a message for the sender."""
     if message.skipped_bytes:
-        raise ValueError(f"found {message.skipped_bytes} bytes, which is too long for a command")
+        raise ValueError(f"the command is too long: {message.skipped_bytes} bytes")
     try:
-        found = msgspec.json.decode(message.payload)
+        parsed = msgspec.json.decode(message.payload)
     except DECODE_ERRORS as error:
-        raise ValueError(f"found no JSON ({error}), expected an object with do and name") from None
-    if not isinstance(found, dict):
-        raise ValueError("found no object, expected one with do and name")
-    for key, value in found.items():
+        raise ValueError(f"found invalid JSON ({error}), expected an object with do and name") from None
+    if not isinstance(parsed, dict):
+        raise ValueError("found another JSON type, expected an object with do and name")
+    for key, value in parsed.items():
         if not isinstance(value, str | int) and not (key == "name" and isinstance(value, list)):
             raise ValueError(f"{key}: found {type(value).__name__}, expected text")
-    return found
+    return parsed

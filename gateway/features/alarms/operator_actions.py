@@ -1,4 +1,7 @@
-"""What people do about alarms: judged, on disk, and only then true. One request after the other."""
+"""Executes operator actions on alarms, one request at a time.
+
+Each is validated and saved before it takes effect.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,7 @@ DID: Final = {
 
 
 class OperatorActions:
-    """Carries them out."""
+    """Validates, persists and applies operator actions on alarms."""
 
     def __init__(
         self,
@@ -41,58 +44,64 @@ class OperatorActions:
         run_in_thread: RunInThread,
         saved: Callable[[Iterable[AlarmState]], SavedAlarms],
     ) -> None:
-        """`saved(proposed)`: what is to be on disk with these states."""
+        """`saved(proposed)` returns the data to write to disk, including the proposed states."""
         self._register: Final = register
         self._storage: Final = storage
         self._now: Final = now
         self._run_in_thread: Final = run_in_thread
         self._saved: Final = saved
-        self.turn: Final = asyncio.Lock()  # whoever writes the file has it
+        self.turn: Final = asyncio.Lock()  # held while the alarms file is being written
         self.shelve_max_ns = 0
 
     def objection(self, request: Request, alarm: Alarm) -> str:
-        """Why it would be refused now; empty if it would not."""
+        """Return the reason for rejecting the request now, or an empty string if it is allowed."""
         return objection(request, alarm.state, shelve_max_ns=self.shelve_max_ns)
 
     async def execute(self, request: Request, names: Sequence[str]) -> Mapping[str, str]:
-        """By name, why it was refused; empty if it was done. All that are done are on disk together."""
+        """Apply the request to the named alarms, saving all accepted changes together.
+
+        Return the rejection reason for each name, which is empty on success.
+        """
         async with self.turn:
-            refused: dict[str, str] = {}
-            wanted: list[tuple[Alarm, AlarmState]] = []  # and how it was when that was worked out
+            rejections: dict[str, str] = {}
+            accepted: list[tuple[Alarm, AlarmState]] = []  # each with its state at validation
             for name in names:
                 alarm = self._register.find(name)
-                refused[name] = (
+                rejections[name] = (
                     f"there is no alarm {name}" if alarm is None else self.objection(request, alarm)
                 )
-                if alarm is not None and not refused[name]:
-                    wanted.append((alarm, alarm.state))
-            if not wanted:
-                return refused
+                if alarm is not None and not rejections[name]:
+                    accepted.append((alarm, alarm.state))
+            if not accepted:
+                return rejections
             now = self._now()
             new = changes(request, now.wall_ns)
-            proposed = [self._register.proposed(alarm, now, **new) for alarm, _ in wanted]
+            proposed = [self._register.proposed(alarm, now, **new) for alarm, _ in accepted]
             lines = [_line(request, state, now) for state in proposed]
             try:
                 await self._run_in_thread(partial(self._storage.save_actions, lines, self._saved(proposed)))
             except StorageError as error:
-                return refused | {one.name: f"{error}; nothing was changed" for one in proposed}
-            for (alarm, before), state in zip(wanted, proposed, strict=True):
-                refused[state.name] = self._accept(request, alarm, before, state)
-            return refused
+                return rejections | {state.name: f"{error}; nothing was changed" for state in proposed}
+            for (alarm, before), state in zip(accepted, proposed, strict=True):
+                rejections[state.name] = self._accept(request, alarm, before, state)
+            return rejections
 
     def _accept(self, request: Request, alarm: Alarm, before: AlarmState, state: AlarmState) -> str:
-        """It is on disk. Where the plant changed the alarm meanwhile, it is done to what it is now."""
+        """Apply an action that has been saved, and return the rejection reason, if any.
+
+        If the alarm changed in the meantime, the action is validated again and applied to its current state.
+        """
         now = self._now()
         if alarm.state is before:
             self._register.accept(state, now)
             return ""
         if self._register.find(state.name) is not alarm:
-            return f"there is no alarm {state.name} any more"
+            return f"alarm {state.name} no longer exists"
         seen = msgspec.structs.replace(request, sequence=before.sequence)
-        why = self.objection(seen, alarm)
-        if not why:
+        reason = self.objection(seen, alarm)
+        if not reason:
             self._register.accept(self._register.proposed(alarm, now, **changes(request, now.wall_ns)), now)
-        return why
+        return reason
 
 
 def _line(request: Request, state: AlarmState, now: ClockReading) -> AlarmLine:

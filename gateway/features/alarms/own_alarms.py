@@ -1,4 +1,4 @@
-"""System alarms: passes lasting findings of the health model to the alarm engine."""
+"""System alarms: reports persistent problems from the health model to the alarm engine."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ class _Seen(msgspec.Struct):
 
 
 class OwnAlarms(Service[object]):
-    """Reads the health model every few seconds. Every site has this service; it is idle without alarms."""
+    """Raises system alarms by checking the health model every few seconds.
+
+    Every site has this service. It is idle if the site has no alarms.
+    """
 
     def __init__(
         self,
@@ -57,7 +60,7 @@ class OwnAlarms(Service[object]):
         alarms: Callable[[], ReportedAlarms | None],
         clock: Clock,
     ) -> None:
-        """`start_failure` is as `Configuration.start_failure`."""
+        """`start_failure` behaves like `Configuration.start_failure`."""
         self._site: Final = site
         self._report: Final = report
         self._uplinks: Final = uplinks
@@ -74,11 +77,11 @@ class OwnAlarms(Service[object]):
         """Do nothing: all the work is in `each_second`."""
 
     async def reload(self, section: object) -> bool:  # noqa: ARG002 - each check reads the active site
-        """As `start`."""
+        """Accept any new configuration; there is nothing to reload."""
         return True
 
     async def stop(self) -> None:
-        """As `start`."""
+        """Do nothing: the service holds no resources."""
 
     def each_second(self) -> None:
         """Report the current faults to the engine."""
@@ -111,8 +114,10 @@ class OwnAlarms(Service[object]):
         self._restored.update(report, now_ns, faults=current, raised=raised)
         for group, fault in self._restored.faults():
             groups[group].append(fault)
-        for (group, code), found in raised.items():
-            groups.setdefault(group, []).append(Fault(code=code, text=found.text, priority=found.priority))
+        for (group, code), system_fault in raised.items():
+            groups.setdefault(group, []).append(
+                Fault(code=code, text=system_fault.text, priority=system_fault.priority)
+            )
         for (source, part), faults in groups.items():
             alarms.report(source, faults, part=part)
 
@@ -122,8 +127,8 @@ class OwnAlarms(Service[object]):
     def _update(self, report: HealthReport, now_ns: int) -> None:
         for fault in self._faults(report):
             key = (fault.source, fault.part), fault.code
-            known = self._seen.get(key)
-            self._seen[key] = _Seen(now_ns if known is None else known.since_ns, now_ns, fault)
+            previous = self._seen.get(key)
+            self._seen[key] = _Seen(now_ns if previous is None else previous.since_ns, now_ns, fault)
         # A component that alternates between failing states has not recovered. Its fault keeps its start
         # time, and its alarm stays active, until the component works or has another alarm.
         current = [seen for seen in self._seen.values() if seen.last_ns == now_ns]
@@ -141,12 +146,12 @@ class OwnAlarms(Service[object]):
         if (sites := self._sites()) is not None:
             yield from site_faults(*sites.site_problems())
         if not self._clock.is_synchronised() and site.journal.unsynchronised != "trust":
-            text = "the clock is not synchronised: times of values may be wrong"
+            text = "the clock is not synchronised: timestamps may be wrong"
             yield SystemFault(source=site.name, code="clock", text=text, after_ns=CLOCK_NS)
 
 
 def create(ports: Ports) -> OwnAlarms:
-    """Create the service `own alarms`."""
+    """Create the `own alarms` service, which raises system alarms."""
     return OwnAlarms(
         site=ports.site,
         report=ports.host(Status).model.report,

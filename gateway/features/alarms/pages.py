@@ -1,4 +1,4 @@
-"""Alarms: what needs somebody, what was silenced, and what came too often."""
+"""The console's alarm pages and panels: current alarms, silenced alarms and the alarm history."""
 
 from __future__ import annotations
 
@@ -11,64 +11,67 @@ from gateway.console.page import Page, PageRequest, Panel
 from gateway.core.alarms import SILENCED
 
 STANDING_MS: Final = 24 * 3_600_000
-URGENT_SHOWN: Final = 5  # on the overview; the rest is on the page Alarms
+URGENT_SHOWN: Final = 5  # on the Overview page; the rest are on the Alarms page
 
 
-async def show_alarms(asked: PageRequest) -> dict[str, Any]:
-    """What its template needs."""
-    found = await asked.read("/alarms")
-    alarms = [{**one, "since_ms": _ms(one.get("since")), "until_ms": _ms(one.get("shelved_until"))}
-              for one in found["alarms"]]  # fmt: skip
-    silenced = [one for one in alarms if one["state"] in SILENCED]
+async def show_alarms(request: PageRequest) -> dict[str, Any]:
+    """Return the template values for the Alarms page."""
+    response = await request.read("/alarms")
+    alarms = [{**alarm, "since_ms": _ms(alarm.get("since")), "until_ms": _ms(alarm.get("shelved_until"))}
+              for alarm in response["alarms"]]  # fmt: skip
+    silenced = [alarm for alarm in alarms if alarm["state"] in SILENCED]
     return {
-        "alarms": [one for one in alarms if one["state"] not in SILENCED],
+        "alarms": [alarm for alarm in alarms if alarm["state"] not in SILENCED],
         "silenced": silenced,
-        "flood": found["flood"],
-        "notification_warnings": await notification_warnings(asked),
-        "standing": _standing(asked, alarms),
-        "may_act": asked.visitor.may("operator"),
+        "flood": response["flood"],
+        "notification_warnings": await notification_warnings(request),
+        "standing": _standing(request, alarms),
+        "may_act": request.visitor.may("operator"),
     }
 
 
-async def show_alarm_history(asked: PageRequest) -> dict[str, Any]:
-    """Of a day, or as long as the address says."""
-    hours = asked.request.query_params.get("hours", "24")
+async def show_alarm_history(request: PageRequest) -> dict[str, Any]:
+    """Return the template values for the history page.
+
+    It covers 24 hours, or the `hours` given in the URL.
+    """
+    hours = request.request.query_params.get("hours", "24")
     hours = hours if hours.isdecimal() and 0 < int(hours) <= 24 * 366 else "24"
-    history = await asked.read("/alarms/history", query=f"hours={hours}")
+    history = await request.read("/alarms/history", query=f"hours={hours}")
     return {
         "history": history,
-        "standing": _standing(asked, (await asked.read("/alarms"))["alarms"]),
-        "recipients": await asked.read("/notifications"),
-        "notification_warnings": await notification_warnings(asked),
+        "standing": _standing(request, (await request.read("/alarms"))["alarms"]),
+        "recipients": await request.read("/notifications"),
+        "notification_warnings": await notification_warnings(request),
         "hours": int(hours),
-        "may_test": asked.visitor.may("engineer"),
+        "may_test": request.visitor.may("engineer"),
     }
 
 
-async def notification_warnings(asked: PageRequest) -> list[str]:
+async def notification_warnings(request: PageRequest) -> list[str]:
     """Return the warnings about alarms that can reach no recipient, and recipients that match no alarm."""
-    found = await asked.glance("/notifications/warnings")
-    return list(found["warnings"]) if found else []
+    response = await request.glance("/notifications/warnings")
+    return list(response["warnings"]) if response else []
 
 
-def _standing(asked: PageRequest, alarms: list[dict[str, Any]]) -> list[str]:
-    """Names of those that are active for so long that nobody looks at them any more."""
-    before_ms = asked.image.now_ms - STANDING_MS
-    return [one["name"] for one in alarms if one["active"] and 0 < _ms(one.get("since")) < before_ms]
+def _standing(request: PageRequest, alarms: list[dict[str, Any]]) -> list[str]:
+    """Return the names of the standing alarms, which have been active for more than 24 hours."""
+    before_ms = request.image.now_ms - STANDING_MS
+    return [alarm["name"] for alarm in alarms if alarm["active"] and 0 < _ms(alarm.get("since")) < before_ms]
 
 
 def _ms(time: str | None) -> int:
     return int(datetime.datetime.fromisoformat(time).timestamp() * 1000) if time else 0
 
 
-async def _show_counts(asked: PageRequest) -> dict[str, Any]:
-    return {"alarms": (await asked.glance("/status")).get("services", {}).get("alarms") or {}}
+async def _show_counts(request: PageRequest) -> dict[str, Any]:
+    return {"alarms": (await request.glance("/status")).get("services", {}).get("alarms") or {}}
 
 
-async def _show_urgent(asked: PageRequest) -> dict[str, Any]:
-    counts = (await _show_counts(asked))["alarms"]
-    urgent = await _urgent_alarms(asked) if counts.get("urgent") else []
-    warnings = await notification_warnings(asked)
+async def _show_urgent(request: PageRequest) -> dict[str, Any]:
+    counts = (await _show_counts(request))["alarms"]
+    urgent = await _urgent_alarms(request) if counts.get("urgent") else []
+    warnings = await notification_warnings(request)
     return {
         "headline": " ".join(_alarm_sentences(counts)),
         "advice": "Notifications need attention." if warnings else "",
@@ -78,11 +81,11 @@ async def _show_urgent(asked: PageRequest) -> dict[str, Any]:
     }
 
 
-async def _urgent_alarms(asked: PageRequest) -> list[dict[str, Any]]:
+async def _urgent_alarms(request: PageRequest) -> list[dict[str, Any]]:
     """Return the urgent alarms that are active or unacknowledged, the unacknowledged ones first."""
-    listed = (await asked.glance("/alarms"))["alarms"]
-    urgent = [one for one in listed if one["priority"] == "urgent" and one["state"] not in SILENCED]
-    return sorted(urgent, key=lambda one: one["acknowledged"])
+    listed = (await request.glance("/alarms"))["alarms"]
+    urgent = [alarm for alarm in listed if alarm["priority"] == "urgent" and alarm["state"] not in SILENCED]
+    return sorted(urgent, key=lambda alarm: alarm["acknowledged"])
 
 
 def _alarm_sentences(counts: Mapping[str, Any]) -> Iterator[str]:
@@ -91,15 +94,15 @@ def _alarm_sentences(counts: Mapping[str, Any]) -> Iterator[str]:
     if active := counts.get("active"):
         yield f"{active} {'alarm is' if active == 1 else 'alarms are'} active."
     elif not urgent and (waiting := counts.get("unacknowledged")):
-        yield f"{waiting} {'alarm is' if waiting == 1 else 'alarms are'} not acknowledged."
+        yield f"{waiting} {'alarm is' if waiting == 1 else 'alarms are'} unacknowledged."
 
 
-async def _show_alarms_of_tag(asked: PageRequest) -> dict[str, Any]:
+async def _show_alarms_of_tag(request: PageRequest) -> dict[str, Any]:
     try:
-        alarms = (await asked.read("/alarms"))["alarms"]
-    except Refused:  # a site without alarms
+        alarms = (await request.read("/alarms"))["alarms"]
+    except Refused:  # the site has no alarms
         alarms = []
-    device, tag = (asked.request.path_params[name] for name in ("device", "tag"))
+    device, tag = (request.request.path_params[name] for name in ("device", "tag"))
     return {"alarms": [alarm for alarm in alarms if (alarm["device"], alarm.get("tag")) == (device, tag)]}
 
 

@@ -1,4 +1,4 @@
-"""The requests and responses about alarms, for the API, the command line and messages."""
+"""Alarm requests and responses, shared by the API, the command line and uplink messages."""
 
 from __future__ import annotations
 
@@ -23,32 +23,32 @@ _KEYS: Final = ("do", "name", "why", "for", "by", "sequence")
 
 
 class AlarmView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One alarm for people and programs; also the payload of messages. What is empty is left out."""
+    """An alarm as it appears in API responses and published messages. Empty fields are omitted."""
 
     name: str  # device/tag:condition
     state: str  # active, acknowledged, cleared, latched, normal; shelved, out-of-service
     priority: str
     device: str
-    tag: str = ""  # empty for an alarm of the device itself
+    tag: str = ""  # empty for a device alarm
     condition: str
     text: str = ""
     active: bool
     acknowledged: bool
     confirmed: bool
     first_out: bool = False
-    suppressed: bool = False  # came in a flood of alarms
-    value: AlarmValue = None  # at the change
-    onset_value: AlarmValue = None  # once it has cleared: the value that raised it
+    suppressed: bool = False  # raised during an alarm flood
+    value: AlarmValue = None  # the value at the last change
+    onset_value: AlarmValue = None  # after the alarm has cleared: the value that raised it
     unit: str = ""
     limit: float | None = None
     quality: str
-    device_time: str = ""  # of the value, where the device gave one
-    since: str = ""  # when it became active last
+    device_time: str = ""  # timestamp of the value, if the device supplied one
+    since: str = ""  # when the alarm was last raised
     changed: str
     shelved_until: str = ""
     comment: str = ""
-    by: str = ""  # who acknowledged, shelved … last
-    sequence: int  # a higher one is newer
+    by: str = ""  # who last acknowledged, shelved or otherwise acted on the alarm
+    sequence: int  # increases with each change
 
     def value_text(self) -> str:
         """Format the value that raised the alarm, such as `96.2 %`. Return "" if there is none."""
@@ -61,10 +61,10 @@ class AlarmView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"{value} {self.unit}".rstrip()
 
     def notes(self) -> str:
-        """What else people want to know, in one line."""
+        """Return the alarm's text, first-out mark, shelving, quality and comment as one line."""
         notes = (
             self.text,
-            "came first" if self.first_out else "",
+            "first out" if self.first_out else "",
             f"until {self.shelved_until}" if self.shelved_until else "",
             f"value is {self.quality}" if self.quality.startswith("bad") else "",
             f"{self.by}: {self.comment}" if self.comment else "",
@@ -73,49 +73,49 @@ class AlarmView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class AlarmList(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to `GET`: highest priority first, then newest."""
+    """The response to `GET`: the alarms by descending priority, then newest first."""
 
     alarms: tuple[AlarmView, ...]
-    flood: bool = False  # more alarms came within ten minutes than anybody can look at
+    flood: bool = False  # an alarm flood is in progress: too many alarms were raised within ten minutes
 
     def parts(self) -> tuple[list[AlarmView], list[AlarmView]]:
-        """Those that are for people now, and those that people have silenced."""
-        silenced = [one for one in self.alarms if one.state in SILENCED]
-        return [one for one in self.alarms if one.state not in SILENCED], silenced
+        """Split the list into the alarms that are not silenced and those that operators have silenced."""
+        silenced = [alarm for alarm in self.alarms if alarm.state in SILENCED]
+        return [alarm for alarm in self.alarms if alarm.state not in SILENCED], silenced
 
 
 class AlarmsDone(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to `PUT`."""
+    """The response to `PUT`: the updated alarms and any rejections."""
 
     alarms: tuple[AlarmView, ...]
-    refused: tuple[str, ...] = ()  # why some were not changed
+    refused: tuple[str, ...] = ()  # the reason for each alarm that was not changed
 
 
 class AlarmCounts(msgspec.Struct, frozen=True, kw_only=True):
-    """For `/v1/status`."""
+    """The alarm counts in `/v1/status`."""
 
     active: int = 0
     unacknowledged: int = 0
-    urgent: int = 0  # of those that are active or not acknowledged
+    urgent: int = 0  # urgent alarms that are active or unacknowledged
     shelved: int = 0
     out_of_service: int = 0
     flood: bool = False
 
     def said(self) -> str:
-        """`3 active, 2 not acknowledged, 1 urgent`; empty if there is nothing to do."""
-        counts = (self.active, "active"), (self.unacknowledged, "not acknowledged"), (self.urgent, "urgent")
-        return ", ".join(f"{count} {what}" for count, what in counts if count)
+        """Format the counts, such as `3 active, 2 unacknowledged, 1 urgent`. Return "" if these are all 0."""
+        counts = (self.active, "active"), (self.unacknowledged, "unacknowledged"), (self.urgent, "urgent")
+        return ", ".join(f"{count} {label}" for count, label in counts if count)
 
 
 class RecipientStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody who is told of alarms, and whether that works."""
+    """The delivery status of a notification recipient."""
 
     name: str
     by: str  # mail, webhook or mqtt
     waiting: int
     sent_total: int
     last_sent: str | None = None
-    fault: str = ""  # why the last message was not taken
+    fault: str = ""  # the error, if the last delivery failed
     warning: str = ""  # set if the recipient's filter matches no alarm
 
 
@@ -126,22 +126,23 @@ class NotificationWarnings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AlarmRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """What somebody wants done."""
+    """A parsed request to act on alarms."""
 
     action: AlarmAction
     names: tuple[str, ...]
     by: str
     why: str = ""
     for_ns: int = 0
-    sequence: int | None = None  # of the state that was seen: refused for an alarm that became active since
+    # of the state that the client saw; an alarm that was raised again since is rejected
+    sequence: int | None = None
 
 
 @runtime_checkable
 class AlarmSource(Protocol):
-    """Who knows the alarms."""
+    """The interface for listing alarms and acting on them."""
 
     def listed(self) -> AlarmList:
-        """As they are now."""
+        """Return the current alarm list."""
         ...
 
     def execute(
@@ -151,12 +152,12 @@ class AlarmSource(Protocol):
         done: Callable[[AlarmsDone], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """Calls back exactly one, once it is on disk."""
+        """Execute a request. Calls exactly one callback: `done` once the change is on disk, or `refused`."""
         ...
 
 
 def state_of(state: AlarmState) -> str:
-    """One word for it."""
+    """Return the name of an alarm's state, such as `active` or `shelved`."""
     if state.is_out_of_service:
         return "out-of-service"
     if state.shelved_until_ns is not None:
@@ -169,7 +170,7 @@ def state_of(state: AlarmState) -> str:
 
 
 def alarm_view(state: AlarmState) -> AlarmView:
-    """For people and programs."""
+    """Convert an alarm's state to its API representation."""
     return AlarmView(
         name=state.name,
         state=state_of(state),
@@ -203,26 +204,29 @@ def _time(time_ns: int | None) -> str:
 
 
 def request_of(query: str, *, who: str) -> AlarmRequest:
-    """What is asked for; `who` is the user it came from. Raises `ValueError`, for people."""
+    """Parse a query string into a request from user `who`.
+
+    Raises `ValueError` with a message for the user.
+    """
     fields = parameters(query, _KEYS, repeated={"name"}, count_max=NAMES_MAX)
     action = fields.get("do", [""])[0]
-    actions = [one.value for one in AlarmAction]
+    actions = [member.value for member in AlarmAction]
     if action not in actions:
         raise ValueError(f"do: found {action!r}, expected one of {', '.join(actions)}")
     names = tuple(filter(None, fields.get("name", ())))
     if not names:
-        raise ValueError("name: found none, expected that of an alarm, such as tank/level:high")
+        raise ValueError("name: found none, expected an alarm name such as tank/level:high")
     if ("for" in fields) != (action == "shelve"):
-        raise ValueError("for: goes with do=shelve, and only with it, such as for=8h")
-    why = printable_of(fields, "why")
-    if action == "shelve" and not why:
-        raise ValueError("why: found none, expected the reason for which the alarm is shelved")
+        raise ValueError("for: required with do=shelve (such as for=8h), and not allowed with other actions")
+    reason = printable_of(fields, "why")
+    if action == "shelve" and not reason:
+        raise ValueError("why: found none, expected a reason for shelving the alarm")
     claimed = printable_of(fields, "by")
     return AlarmRequest(
         action=AlarmAction(action),
         names=names,
         by=signed_by(who, claimed),
-        why=why,
+        why=reason,
         for_ns=duration_of("for", fields["for"][0]) if "for" in fields else 0,
         sequence=_sequence(fields["sequence"][0]) if "sequence" in fields else None,
     )
@@ -231,4 +235,4 @@ def request_of(query: str, *, who: str) -> AlarmRequest:
 def _sequence(text: str) -> int:
     if text.isascii() and text.isdigit() and len(text) < 20:
         return int(text)
-    raise ValueError(f"sequence: found {text!r}, expected that of an alarm, a whole number")
+    raise ValueError(f"sequence: found {text!r}, expected an alarm's sequence number (an integer)")

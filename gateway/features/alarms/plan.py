@@ -1,4 +1,4 @@
-"""From the configuration to what the alarm engine works with."""
+"""Compiles the configuration into the plan that the alarm engine runs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _SAYS_NOTHING: Final = AlarmCondition.model_validate({})
 
 
 class PlannedLayout(msgspec.Struct, frozen=True):
-    """The alarms of one layout: those of `columns[place]` are `specs[place]`."""
+    """The alarms of one layout. `specs[i]` holds the alarms of column `columns[i]`."""
 
     layout: Layout
     columns: tuple[int, ...]
@@ -32,37 +32,37 @@ class PlannedLayout(msgspec.Struct, frozen=True):
 
 
 class PlannedSilence(msgspec.Struct, frozen=True):
-    """A device or a tag that is watched, and what shows that it is there."""
+    """A no-data alarm for a device or tag, and the sources whose values show that it is alive."""
 
     spec: AlarmSpec
     sources: tuple[Source, ...]
 
 
 class AlarmPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything that a configuration says of alarms."""
+    """The compiled alarm configuration."""
 
     gateway: str
-    flood: int  # more new alarms than this in ten minutes; 0: never
+    flood: int  # a flood is more new alarms than this in ten minutes; 0 disables detection
     shelve_max_ns: int
     layouts: tuple[PlannedLayout, ...]
     silences: tuple[PlannedSilence, ...]
-    fault_devices: frozenset[str]  # that report faults of their own
-    events: Layout | None  # where changes are kept for uplinks; None if none is sent
+    fault_devices: frozenset[str]  # sources that report their own faults
+    events: Layout | None  # journal layout for published alarm changes; None if none are published
 
     @property
     def flood_spec(self) -> AlarmSpec:
-        """What tells of a flood."""
+        """The definition of the alarm that indicates a flood."""
         text = f"more than {self.flood} new alarms within ten minutes"
         return AlarmSpec(source=self.gateway, condition=FLOOD, priority=AlarmPriority.HIGH, text=text)
 
     def specs(self) -> Iterator[AlarmSpec]:
-        """Of every alarm."""
+        """Yield the definition of every configured alarm."""
         if self.flood:
             yield self.flood_spec
-        for one in self.layouts:
-            for own in one.specs:
-                yield from own
-        yield from (one.spec for one in self.silences)
+        for planned in self.layouts:
+            for column_specs in planned.specs:
+                yield from column_specs
+        yield from (planned.spec for planned in self.silences)
 
 
 def compile_alarms(
@@ -72,16 +72,19 @@ def compile_alarms(
     reporting: Iterable[str],
     events: Layout | None,
 ) -> AlarmPlan:
-    """`devices`: those with alarms. `reporting`: names of those that report faults of their own."""
+    """Build the alarm plan.
+
+    `devices` have configured alarms; `reporting` names those that report their own faults.
+    """
     watched = {device.name: device for device in devices}
-    own: dict[str, list[Layout]] = {name: [] for name in watched}
+    layouts_by_device: dict[str, list[Layout]] = {name: [] for name in watched}
     for layout in layouts:
-        if layout.device in own:
-            own[layout.device].append(layout)
+        if layout.device in layouts_by_device:
+            layouts_by_device[layout.device].append(layout)
     planned: list[PlannedLayout] = []
     silences: list[PlannedSilence] = []
     for name, device in watched.items():
-        sources = [Source(layout, None, _old_after_ns(site, layout)) for layout in own[name]]
+        sources = [Source(layout, None, _old_after_ns(site, layout)) for layout in layouts_by_device[name]]
         if device.model.alarm is not None and sources:
             silences.append(PlannedSilence(_silence(name, "", device.model.alarm), tuple(sources)))
         for source in sources:
@@ -109,15 +112,15 @@ def _old_after_ns(site: Site, layout: Layout) -> int | None:
 def _of_layout(
     device: DeviceSpec, layout: Layout
 ) -> tuple[tuple[int, ...], tuple[tuple[AlarmSpec, ...], ...]]:
-    found: list[tuple[int, tuple[AlarmSpec, ...]]] = []
+    column_specs: list[tuple[int, tuple[AlarmSpec, ...]]] = []
     alarmed = tags_with(device.tags, has_alarm)
     for name, column in layout.index.items():
         tag = alarmed.get(name)
         if tag is not None and tag.model.alarm is not None:
             specs = tuple(_of_tag(tag, tag.model.alarm))
             if specs:
-                found.append((column, specs))
-    return tuple([column for column, _ in found]), tuple([specs for _, specs in found])
+                column_specs.append((column, specs))
+    return tuple([column for column, _ in column_specs]), tuple([specs for _, specs in column_specs])
 
 
 def _silent_tags(device: DeviceSpec, source: Source) -> Iterator[PlannedSilence]:
@@ -126,54 +129,60 @@ def _silent_tags(device: DeviceSpec, source: Source) -> Iterator[PlannedSilence]
         tag = alarmed.get(name)
         alarm = None if tag is None else tag.model.alarm
         if tag is not None and alarm is not None and alarm.silent_ns is not None:
-            place = Source(source.layout, column, source.old_after_ns)
-            yield PlannedSilence(_silence(tag.point.name, tag.model.description, alarm), (place,))
+            tag_source = Source(source.layout, column, source.old_after_ns)
+            yield PlannedSilence(_silence(tag.point.name, tag.model.description, alarm), (tag_source,))
 
 
 def _of_tag(tag: TagSpec, alarm: TagAlarm) -> Iterator[AlarmSpec]:
-    """All but that for silence."""
+    """Yield the limit, rate and state alarms of a tag. The no-data alarm is planned separately."""
     point, about = tag.point, tag.model.description or tag.point.name
     size, unit = deadband_of(alarm.deadband, tag.model.range), point.unit
-    for condition, one in alarm.limits():
+    for condition, threshold in alarm.limits():
         is_above = condition.startswith("high")
         check = Limit(
-            at=one.limit, clears_at=one.limit - size if is_above else one.limit + size, is_above=is_above
+            at=threshold.limit,
+            clears_at=threshold.limit - size if is_above else threshold.limit + size,
+            is_above=is_above,
         )
-        words = f"{'above' if is_above else 'below'} {exact(one.limit)} {unit}".rstrip()
-        yield _spec(point, condition, alarm, one, check, f"{about} {words}")
+        description = f"{'above' if is_above else 'below'} {exact(threshold.limit)} {unit}".rstrip()
+        yield _spec(point, condition, alarm, threshold, check, f"{about} {description}")
     if alarm.rate is not None:
         rate = Rate(limit=alarm.rate.limit, over_ns=alarm.rate.over_ns)
         amount = f"{exact(rate.limit)} {unit}".rstrip()
-        words = f"changes by more than {amount} in {duration_text(rate.over_ns)}"
-        yield _spec(point, "rate", alarm, alarm.rate, rate, f"{about} {words}")
+        description = f"changes by more than {amount} in {duration_text(rate.over_ns)}"
+        yield _spec(point, "rate", alarm, alarm.rate, rate, f"{about} {description}")
     if alarm.when is not None:
         state = _state(tag, alarm.when)
-        is_said = alarm.when == (True,) and tag.model.description  # such as: Door open
-        words = "" if is_said else f" is {' or '.join(map(_word, alarm.when))}"
-        yield _spec(point, "state", alarm, None, state, f"{about}{words}")
+        # a description such as "Door open" needs no suffix
+        is_self_explanatory = alarm.when == (True,) and tag.model.description
+        description = "" if is_self_explanatory else f" is {' or '.join(map(_word, alarm.when))}"
+        yield _spec(point, "state", alarm, None, state, f"{about}{description}")
 
 
 def _spec(
     point: Point,
     condition: str,
     alarm: TagAlarm,
-    own: AlarmCondition | None,
+    override: AlarmCondition | None,
     check: Limit | Rate | State,
-    usual: str,
+    default_text: str,
 ) -> AlarmSpec:
-    """`own`: what the condition says otherwise than its alarm. `usual`: the text without one."""
-    own = own or _SAYS_NOTHING
+    """Build an alarm definition.
+
+    `override` holds the condition's overrides, and `default_text` is the default text.
+    """
+    override = override or _SAYS_NOTHING
     return AlarmSpec(
         source=point.name,
         condition=condition,
         check=check,
-        priority=AlarmPriority[(own.priority or alarm.priority).upper()],
-        text=own.text or alarm.text or usual,
+        priority=AlarmPriority[(override.priority or alarm.priority).upper()],
+        text=override.text or alarm.text or default_text,
         unit=point.unit,
         group=f"{point.device}/{alarm.group}" if alarm.group else "",
-        latch=alarm.latch if own.latch is None else own.latch,
-        on_delay_ns=alarm.on_delay_ns if own.on_delay_ns is None else own.on_delay_ns,
-        off_delay_ns=alarm.off_delay_ns if own.off_delay_ns is None else own.off_delay_ns,
+        latch=alarm.latch if override.latch is None else override.latch,
+        on_delay_ns=alarm.on_delay_ns if override.on_delay_ns is None else override.on_delay_ns,
+        off_delay_ns=alarm.off_delay_ns if override.off_delay_ns is None else override.off_delay_ns,
     )
 
 
@@ -191,20 +200,20 @@ def _silence(source: str, about: str, alarm: DeviceAlarm | TagAlarm) -> AlarmSpe
     )
 
 
-def _state(tag: TagSpec, wanted: Iterable[AlarmValue]) -> State:
-    """Names of `enum` and `flags` as the numbers that stand for them."""
+def _state(tag: TagSpec, when_values: Iterable[AlarmValue]) -> State:
+    """Build a state condition, converting `enum` and `flags` names to their numeric values."""
     kind = tag.point.type
     labels = {text: value for value, text in tag.point.labels}
     flags = {text: 1 << bit for bit, text in tag.point.flags}
     values: list[AlarmValue] = []
     bits = 0
-    for one in wanted:
-        if isinstance(one, str) and one in flags:
-            bits |= flags[one]
-        elif isinstance(one, str) and kind is not ValueType.STRING:
-            values.append(bool(labels[one]) if kind is ValueType.BOOL else labels[one])
+    for item in when_values:
+        if isinstance(item, str) and item in flags:
+            bits |= flags[item]
+        elif isinstance(item, str) and kind is not ValueType.STRING:
+            values.append(bool(labels[item]) if kind is ValueType.BOOL else labels[item])
         else:
-            values.append(one)
+            values.append(item)
     return State(values=tuple(values), bits=bits)
 
 

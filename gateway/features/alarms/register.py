@@ -1,7 +1,7 @@
-"""All alarms with their states, as ISA-18.2 §10.2 has them. Pure: time comes in as an argument.
+"""The state machine of all alarms, according to ISA-18.2 §10.2. No I/O: the caller passes the time.
 
-A condition that turns waits for its delay, then the alarm becomes active or clears. What people do is worked
-out by `proposed`, which changes nothing, so that it can be on disk before `accept` makes it true.
+When a condition changes, the alarm is raised or cleared after its delay. For an operator action, `proposed`
+computes the new state without changing anything, so that it can be saved before `accept` applies it.
 """
 
 from __future__ import annotations
@@ -20,51 +20,51 @@ from gateway.features.alarms.flood import FloodCounter
 
 UNSHELVED: Final[dict[str, Any]] = {"shelved_until_ns": None, "is_shelved_once": False}
 Told = Callable[[AlarmState, AlarmState], None]
-"""(state, the one before it)"""
+"""A callback that receives an alarm's new state and its previous state."""
 
 
 class AlarmRegister:
-    """By name. `told` is called at each change."""
+    """All alarms, keyed by name. `told` is called on every change."""
 
-    def __init__(self, told: Told, *, first: int = 1) -> None:
-        """`first`: the sequence of the next change."""
-        self._told: Final = told
-        self.last = first - 1  # sequence of the last change
+    def __init__(self, on_change: Told, *, first: int = 1) -> None:
+        """`first` is the sequence number of the next change."""
+        self._told: Final = on_change
+        self.last = first - 1  # sequence number of the last change
         self._alarms: dict[str, Alarm] = {}
         self._listed: Final[dict[str, Alarm]] = {}
         self._groups: dict[str, list[Alarm]] = {}
-        self._due: list[tuple[int, int, Alarm]] = []  # delays under way
+        self._due: list[tuple[int, int, Alarm]] = []  # heap of running delays
         self._pushes: Final = count()
-        self._shelved: Final[dict[str, int]] = {}  # by name, until when by the monotonic clock
-        self.shelve_max_ns: int | None = None  # also limits shelving that is restored
+        self._shelved: Final[dict[str, int]] = {}  # monotonic end of shelving, by alarm name
+        self.shelve_max_ns: int | None = None  # also limits shelving that is restored after a restart
         self.flood: Final = FloodCounter(0)
-        self._flood_alarm: Alarm | None = None  # what tells of a flood
+        self._flood_alarm: Alarm | None = None  # the alarm that indicates a flood
 
-    # What there is
+    # Lookup and configuration
 
     def find(self, name: str) -> Alarm | None:
-        """One alarm."""
+        """Return the alarm with this name, or None."""
         return self._alarms.get(name)
 
     def all(self) -> Collection[Alarm]:
-        """Every one, also those that are normal."""
+        """Return all alarms, including those in the normal state."""
         return self._alarms.values()
 
     def listed(self) -> Collection[Alarm]:
-        """Those that people see in the list, in no order."""
+        """Return the alarms that appear in the alarm list, unsorted."""
         return self._listed.values()
 
     def get(self, name: str) -> Alarm:
-        """One that is surely there."""
+        """Return the alarm with this name, which must exist."""
         return self._alarms[name]
 
     def set(self, specs: Iterable[AlarmSpec], now: ClockReading, *, known: Iterable[AlarmState] = ()) -> None:
-        """These are the alarms from now on. Those that stay keep their state; those that are gone end.
+        """Replace the alarm definitions. Alarms that remain keep their state; the others are removed.
 
-        `known`: states from before a restart.
+        `known` holds the states that were saved before a restart.
         """
         before, self._alarms = self._alarms, {}
-        states = {one.name: one for one in known}
+        states = {state.name: state for state in known}
         for spec in specs:
             alarm = before.pop(spec.name, None)
             if alarm is None:
@@ -82,17 +82,19 @@ class AlarmRegister:
             self.remove(alarm, now)
 
     def watch_flood(self, alarm: Alarm | None, limit: int) -> None:
-        """`alarm` is active while there are more new alarms than `limit` in ten minutes."""
+        """Configure flood detection: `alarm` is active while more than `limit` alarms are raised in ten
+        minutes.
+        """
         self._flood_alarm, self.flood.limit = alarm, limit
 
     def add(self, spec: AlarmSpec, before: AlarmState | None = None) -> Alarm:
-        """One that the configuration does not know of. `before`: how it was before a restart."""
+        """Add an alarm that is not in the configuration. `before` is its state from before a restart."""
         alarm = self._alarms[spec.name] = Alarm(spec, before)
         alarm.wait_for_value()
         return alarm
 
     def remove(self, alarm: Alarm, now: ClockReading) -> None:
-        """It is there no longer. Who saw it in the list is told."""
+        """Remove an alarm. If it was listed, subscribers receive a final state."""
         self._alarms.pop(alarm.spec.name, None)
         alarm.turned_ns = None
         if alarm.is_listed:
@@ -107,10 +109,10 @@ class AlarmRegister:
             )
             self._set(alarm, state, now)
 
-    # What the plant does
+    # Process values
 
     def judge(self, alarm: Alarm, reading: Reading, now: ClockReading, *, holds: bool) -> None:
-        """A value that can be used says whether the condition holds."""
+        """Update an alarm from a usable value. `holds` is whether its condition is met."""
         alarm.reading = reading
         is_active = alarm.state.is_active
         if holds is is_active:
@@ -132,14 +134,17 @@ class AlarmRegister:
             self._put(alarm, now, quality=reading.quality)
 
     def raise_late(self, alarm: Alarm, reading: Reading, now: ClockReading) -> None:
-        """Raise an inactive alarm for an older event. The caller then judges the current value."""
+        """Raise an inactive alarm for an older event. The caller then evaluates the current value."""
         if not alarm.state.is_active:
             current, alarm.reading = alarm.reading, reading
             self._turn(alarm, now)
             alarm.reading = current
 
     def doubt(self, alarm: Alarm, reading: Reading, now: ClockReading) -> None:
-        """Its value is bad, so nobody knows whether the condition holds. The alarm stays, and says so."""
+        """Record a bad value, for which the condition is unknown.
+
+        The alarm keeps its state but shows the quality.
+        """
         alarm.reading = reading
         if alarm.turned_ns is not None and alarm.bad_since_ns is None:
             alarm.bad_since_ns = now.monotonic_ns
@@ -147,7 +152,7 @@ class AlarmRegister:
             self._put(alarm, now, quality=reading.quality)
 
     def _turn(self, alarm: Alarm, now: ClockReading) -> None:
-        """The alarm becomes active, or clears."""
+        """Raise the alarm if it is inactive, or clear it if it is active."""
         alarm.turned_ns = None
         state, reading = alarm.state, alarm.reading
         facts: dict[str, Any] = {
@@ -182,12 +187,15 @@ class AlarmRegister:
         self._look_at_flood(now)
 
     def _is_first(self, alarm: Alarm, now: ClockReading) -> bool:
-        """Whether no other one of its group came before it and waits for somebody. Those of one scan tie."""
+        """Return whether the alarm is first out: no earlier alarm of its group is still unacknowledged.
+
+        Alarms that are raised by the same scan tie.
+        """
         group = alarm.spec.group
         return bool(group) and not any(
-            not one.state.is_acknowledged and one.state.onset_ns != now.wall_ns
-            for one in self._groups.get(group, ())
-            if one is not alarm and not one.state.is_silenced_by_people
+            not other.state.is_acknowledged and other.state.onset_ns != now.wall_ns
+            for other in self._groups.get(group, ())
+            if other is not alarm and not other.state.is_silenced_by_people
         )
 
     def _look_at_flood(self, now: ClockReading) -> None:
@@ -196,10 +204,10 @@ class AlarmRegister:
             alarm.reading = Reading(value=self.flood.count)
             self._turn(alarm, now)
 
-    # Time
+    # Timers
 
     def deadline_ns(self) -> int | None:
-        """When `due` has something to do; monotonic."""
+        """Return the monotonic time at which `due` must next be called, or None."""
         return self._due[0][0] if self._due else None
 
     def _look_again(self, alarm: Alarm, due_ns: int) -> None:
@@ -208,11 +216,14 @@ class AlarmRegister:
             heapq.heappush(self._due, (due_ns, next(self._pushes), alarm))
 
     def due(self, now: ClockReading) -> None:
-        """Delays that are over. With a bad value nobody knows: the next good one decides."""
+        """Raise or clear the alarms whose delay has expired.
+
+        An alarm with a bad value waits for the next good one.
+        """
         while self._due and self._due[0][0] <= now.monotonic_ns:
             due_ns, _, alarm = heapq.heappop(self._due)
             if alarm.due_ns != due_ns:
-                continue  # it was looked at sooner
+                continue  # stale entry: the alarm was rescheduled to an earlier time
             alarm.due_ns = None
             if alarm.turned_ns is None or alarm.reading.quality & BAD:
                 continue
@@ -223,7 +234,10 @@ class AlarmRegister:
                 self._look_again(alarm, alarm.turned_ns + delay_ns)
 
     def each_second(self, now: ClockReading) -> None:
-        """End shelving and floods. Shelving ends by either clock, so that a wrong one cannot prolong it."""
+        """Expire shelving and floods.
+
+        Shelving expires by either clock, so that a wrong clock cannot prolong it.
+        """
         for name, until_ns in list(self._shelved.items()):
             if (alarm := self._alarms.get(name)) is None:
                 continue
@@ -232,20 +246,20 @@ class AlarmRegister:
         self.flood.look(now.monotonic_ns)
         self._look_at_flood(now)
 
-    # What people do
+    # Operator actions
 
     def accept(self, state: AlarmState, now: ClockReading) -> None:
-        """What `proposed` worked out is true from now on."""
+        """Apply a state that `proposed` computed."""
         alarm = self._alarms[state.name]
         self._set(alarm, state, now)
 
     def proposed(self, alarm: Alarm, now: ClockReading, **changes: Any) -> AlarmState:
-        """Its next state with these changes. Nothing is changed yet."""
+        """Return the alarm's next state with these changes, without applying it."""
         return msgspec.structs.replace(
             alarm.state, **changes, changed_ns=now.wall_ns, sequence=self._number()
         )
 
-    # Inside
+    # Internals
 
     def _number(self) -> int:
         self.last += 1
@@ -276,7 +290,9 @@ class AlarmRegister:
             self._shelved[name] = now.monotonic_ns + min(wait_ns, self.shelve_max_ns or wait_ns)
 
     def saved(self, proposed: Iterable[AlarmState] = ()) -> Iterator[AlarmState]:
-        """What must outlive a restart, with what is proposed in its place."""
+        """Yield the states that must survive a restart, with the `proposed` states replacing the current
+        ones.
+        """
         states = {name: alarm.state for name, alarm in self._listed.items()}
-        states |= {one.name: one for one in proposed}
+        states |= {state.name: state for state in proposed}
         yield from states.values()

@@ -1,4 +1,4 @@
-"""Faults that devices report by themselves: each is an alarm for as long as it is in the device's set."""
+"""Faults that devices report themselves. Each is an active alarm for as long as the device reports it."""
 
 from __future__ import annotations
 
@@ -12,52 +12,53 @@ from gateway.core.quality import BAD, COMM_LOST
 from gateway.features.alarms.alarm import Alarm, AlarmSpec, ClockReading, Reading
 from gateway.features.alarms.register import AlarmRegister
 
-FAULTS_MAX: Final = 10_000  # of all devices; a device that reports ever new codes must not fill the memory
+# across all devices; a device that keeps reporting new codes must not exhaust memory
+FAULTS_MAX: Final = 10_000
 
 
 class SavedFault(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Which set of a device a fault was in, over a restart."""
+    """Records which part of a device reported a fault, so that it can be restored after a restart."""
 
     name: str
     part: str = ""
 
 
 class ReportedFaults:
-    """What each part of each device reported last."""
+    """Tracks the faults that each part of each device last reported, and their alarms."""
 
     def __init__(self, register: AlarmRegister) -> None:
         self._register: Final = register
-        self._sets: dict[tuple[str, str], dict[str, Alarm]] = {}  # (device, part) → by code
-        self.refused = 0  # faults for which there was no room
+        self._sets: dict[tuple[str, str], dict[str, Alarm]] = {}  # (device, part) → alarms by fault code
+        self.refused = 0  # faults dropped because the limit was reached
         self._count = 0
 
     def __len__(self) -> int:
         return self._count
 
     def report(self, device: str, faults: Collection[Fault], part: str, now: ClockReading) -> None:
-        """As `ReportedAlarms.report`."""
-        known = self._sets.setdefault((device, part), {})
+        """Replace the active faults of one part of a device. See `ReportedAlarms.report`."""
+        by_code = self._sets.setdefault((device, part), {})
         codes = {fault.code: fault for fault in faults}
-        for code, alarm in list(known.items()):
+        for code, alarm in list(by_code.items()):
             if code not in codes:
                 self._register.judge(alarm, Reading(), now, holds=False)
-                self._forget_normal(known, code, now)
+                self._forget_normal(by_code, code, now)
         for code, fault in codes.items():
             spec = _spec(device, part, fault)
-            found = known.get(code)
-            if found is None:
+            fault_alarm = by_code.get(code)
+            if fault_alarm is None:
                 if self._count >= FAULTS_MAX:
                     self.refused += 1
                     continue
-                found = known[code] = self._register.add(spec)
+                fault_alarm = by_code[code] = self._register.add(spec)
                 self._count += 1
-            elif found.spec != spec:
-                found.describe(spec)
+            elif fault_alarm.spec != spec:
+                fault_alarm.describe(spec)
             reading = Reading(value=fault.value, source_time_ns=fault.source_time_ns)
-            self._register.judge(found, reading, now, holds=True)
+            self._register.judge(fault_alarm, reading, now, holds=True)
 
     def active(self, device: str, part: str) -> list[Fault]:
-        """As `ActiveFaults.active_faults`."""
+        """Return the active faults of one part of a device. See `ActiveFaults.active_faults`."""
         return [
             Fault(code=code, text=alarm.spec.text, priority=alarm.spec.priority)
             for code, alarm in self._sets.get((device, part), {}).items()
@@ -65,45 +66,50 @@ class ReportedFaults:
         ]
 
     def lost(self, device: str, now: ClockReading) -> None:
-        """As `ReportedAlarms.lost`."""
-        for (name, _part), known in self._sets.items():
-            for alarm in known.values() if name == device else ():
+        """Mark a device's alarms as bad because communication is lost. See `ReportedAlarms.lost`."""
+        for (name, _part), by_code in self._sets.items():
+            for alarm in by_code.values() if name == device else ():
                 self._register.doubt(alarm, Reading(quality=BAD | COMM_LOST), now)
 
     def forget_normal(self, now: ClockReading) -> None:
-        """Those that cleared and were acknowledged since."""
-        for known in self._sets.values():
-            for code in list(known):
-                self._forget_normal(known, code, now)
+        """Remove the alarms that have cleared and been acknowledged."""
+        for by_code in self._sets.values():
+            for code in list(by_code):
+                self._forget_normal(by_code, code, now)
 
-    def _forget_normal(self, known: dict[str, Alarm], code: str, now: ClockReading) -> None:
-        if not known[code].is_listed:
-            self._register.remove(known.pop(code), now)
+    def _forget_normal(self, by_code: dict[str, Alarm], code: str, now: ClockReading) -> None:
+        if not by_code[code].is_listed:
+            self._register.remove(by_code.pop(code), now)
             self._count -= 1
 
-    # Over a reload and a restart
+    # Reload and restart
 
     def specs(self, devices: Collection[str]) -> Iterator[AlarmSpec]:
-        """Of all that devices of the new configuration have reported; the others are forgotten."""
-        self._sets = {place: known for place, known in self._sets.items() if place[0] in devices}
+        """Yield the definitions of the alarms that `devices` have reported, and discard those of other
+        devices.
+        """
+        self._sets = {key: by_code for key, by_code in self._sets.items() if key[0] in devices}
         self._count = sum(map(len, self._sets.values()))
-        for known in self._sets.values():
-            yield from (alarm.spec for alarm in known.values())
+        for by_code in self._sets.values():
+            yield from (alarm.spec for alarm in by_code.values())
 
     def saved(self) -> tuple[SavedFault, ...]:
-        """What `restore` needs besides the states."""
+        """Return the data that `restore` needs in addition to the alarm states."""
         return tuple(
             [
                 SavedFault(alarm.spec.name, part)
-                for (_device, part), known in self._sets.items()
-                for alarm in known.values()
+                for (_device, part), by_code in self._sets.items()
+                for alarm in by_code.values()
                 if alarm.is_listed
             ]
         )
 
     def restore(self, saved: Iterable[SavedFault], states: Iterable[AlarmState]) -> None:
-        """What was there before a restart, until devices report anew. Call `specs` after it."""
-        parts = {one.name: one.part for one in saved}
+        """Restore the faults from before a restart, until the devices report again.
+
+        Call `specs` afterwards.
+        """
+        parts = {fault.name: fault.part for fault in saved}
         for state in states:
             part = parts.get(state.name)
             if part is None:

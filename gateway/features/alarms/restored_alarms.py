@@ -1,4 +1,6 @@
-"""System alarms of the previous run, until this run raises them again or has verified that they are over."""
+"""Keeps the system alarms of the previous run until this run raises them again or verifies that they have
+cleared.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ from gateway.pipeline.status.model import HealthReport
 from gateway.pipeline.status.verdicts import LATE_NS, TREND_NS, Verdict
 
 Group: TypeAlias = tuple[str, str]
-"""Source and part. The engine replaces the faults of one group at a time."""
+"""A (source, part) pair. The engine replaces the faults of one group at a time."""
 Key: TypeAlias = tuple[Group, str]
 """The group and the code of an alarm."""
 
@@ -35,7 +37,9 @@ class _Subject(msgspec.Struct, frozen=True):
 
     @property
     def appears_within_ns(self) -> int:
-        """How long after a start the component may be missing from the model. After that, it is gone."""
+        """How long after startup the component can be missing from the health model before it counts as
+        removed.
+        """
         if not self.kinds:
             return 0
         return UPLINK_NS if ComponentKind.SITE in self.kinds else 2 * STALL_NS
@@ -45,7 +49,7 @@ class _Restored(msgspec.Struct):
     fault: Fault
     subject: _Subject
     restored_ns: int
-    doubted_ns: int  # when its subject was last failing or not yet judged
+    doubted_ns: int  # when its subject was last failing or not yet evaluated
 
 
 class RestoredAlarms:
@@ -69,7 +73,10 @@ class RestoredAlarms:
     def update(
         self, report: HealthReport, now_ns: int, *, faults: dict[Key, SystemFault], raised: Container[Key]
     ) -> None:
-        """Drop what is over or replaced. `faults` hold now, and those in `raised` are alarms already."""
+        """Drop the alarms that have cleared or been replaced.
+
+        `faults` are the current faults, and `raised` has the keys of those that are already alarms.
+        """
         failing = {fault.component for fault in faults.values()}
         reported = {fault.component for key, fault in faults.items() if key in raised}
         for key, restored in list(self._alarms.items()):
@@ -86,7 +93,10 @@ class RestoredAlarms:
 
 
 def _verified_until(verdicts: Sequence[Verdict], now_ns: int) -> int:
-    """Return until when components that look ok are known to be: the model needs time to notice a stall."""
+    """Return the time up to which the components are verified healthy.
+
+    The model needs time to notice a stall.
+    """
     until_ns = now_ns
     for verdict in verdicts:
         facts = verdict.facts
@@ -106,7 +116,8 @@ def _groups(site: Site) -> Iterator[tuple[Group, _Subject | None]]:
     for name in site.uplinks:
         yield (uplink_source(name), UPLINK_PART), _Subject((ComponentKind.UPLINK,), component_code(name))
     if (sites := site.section(ConnectedSites)) is not None:
-        yield (site_source(site.site), ""), _Subject((ComponentKind.SITE,))  # conflicts involve the others
+        # conflicts involve the other sites
+        yield (site_source(site.site), ""), _Subject((ComponentKind.SITE,))
         for name in sites.other_sites:
             yield (site_source(name), ""), _Subject((ComponentKind.SITE,), component_code(name))
 

@@ -1,4 +1,4 @@
-"""Reads the section `alarms`: checks its rules against the site's tags, uplinks and topics."""
+"""Reads the `alarms` section and validates its rules against the site's tags, uplinks and topics."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from gateway.core.point import Point, Priority, ValueType
 from gateway.features.alarms.config import AlarmCommands, AlarmPublish, AlarmRule, AlarmsSection, AlarmsSpec
 
 PLACEHOLDERS: Final = ("site", "gateway", "device", "tag", "condition", "priority")
-"""The names that a topic for alarms can contain."""
+"""The placeholders that an alarm topic can contain."""
 _CHANGES: Final = Point(device=EVENTS, tag="changes", type=ValueType.STRING, priority=Priority.ALARM)
 
 
@@ -70,12 +70,12 @@ def _publish_rules(reading: Reading, section: AlarmsSection) -> Iterator[AlarmRu
     topics = reading.host.topics
     for index, model in enumerate(section.publish):
         node = list(walk(reading.node, ("publish", index)))[-1]
-        place = locate(node, ("topic",), node.place)
-        is_sound = reading.host.selection.check(node, model.match)
-        is_sound &= topics.check(model.topic, place, known=PLACEHOLDERS)
+        position = locate(node, ("topic",), node.place)
+        is_valid = reading.host.selection.check(node, model.match)
+        is_valid &= topics.check(model.topic, position, known=PLACEHOLDERS)
         uplink = _uplink_with_topics(reading, node, model.uplink)
-        if uplink is not None and is_sound:
-            _claim_topics(reading, uplink, model, place)
+        if uplink is not None and is_valid:
+            _claim_topics(reading, uplink, model, position)
             qos = model.qos if model.qos is not None else getattr(uplink.model, "qos", 1)
             yield AlarmRule(index=index, uplink=model.uplink, model=model, qos=qos)
 
@@ -84,28 +84,28 @@ def _check_commands(reading: Reading, model: AlarmCommands, node: Node) -> None:
     topics = reading.host.topics
     uplink = _uplink_with_topics(reading, node, model.uplink)
     for key, purpose, text in (("topic", "commands", model.topic), ("reply", "reply", model.reply)):
-        place = locate(node, (key,), node.place)
-        if text and topics.check_fixed(text, place) and uplink is not None:
-            topics.claim(uplink, topic_of(text, topics.names), Use(place, purpose, "alarms"))
+        position = locate(node, (key,), node.place)
+        if text and topics.check_fixed(text, position) and uplink is not None:
+            topics.claim(uplink, topic_of(text, topics.names), Use(position, purpose, "alarms"))
             if key == "topic":
-                topics.count_subscription(uplink, text, place)
+                topics.count_subscription(uplink, text, position)
 
 
 def _uplink_with_topics(reading: Reading, node: Node, name: str) -> UplinkSpec | None:
     """Return the uplink that a rule names, or None if the rule cannot use it."""
     uplink = reading.host.topics.uplink(name, node)
     if uplink is not None and uplink.model.rule_keys("publish") is not None:
-        found = f"an uplink of kind {uplink.kind}, whose protocol has no alarms"
+        description = f"an uplink of kind {uplink.kind}, whose protocol has no alarms"
         reading.faults.add(
-            (locate(node, ("uplink",), node.place), found, "one that has topics, such as mqtt")
+            (locate(node, ("uplink",), node.place), description, "an uplink with topics, such as mqtt")
         )
         return None
     return uplink
 
 
-def _claim_topics(reading: Reading, uplink: UplinkSpec, model: AlarmPublish, place: FilePosition) -> None:
+def _claim_topics(reading: Reading, uplink: UplinkSpec, model: AlarmPublish, position: FilePosition) -> None:
     """Claim a rule's topics. Alarms may share one, because each message names its alarm."""
-    topics, use = reading.host.topics, Use(place, "alarms", "alarms")
+    topics, use = reading.host.topics, Use(position, "alarms", "alarms")
     for device, tags in reading.host.selection.matching(model.match):
         for tag in tags:
             alarm = device.tags[tag].model.alarm

@@ -1,4 +1,6 @@
-"""The service `alarms`: the engine with the hub, the disk, uplinks, servers and people around it."""
+"""The `alarms` service, which connects the alarm engine to the hub, the disk, uplinks, servers
+and operators.
+"""
 
 from __future__ import annotations
 
@@ -38,19 +40,19 @@ from gateway.pipeline.flow.service import FlowService, Subscription
 
 _log = logging.getLogger("gateway.alarms")
 
-SAVE_NS_MIN: Final = 1_000_000_000  # between two times that changes of the plant are saved
-SAVE_NS_PER_BYTE: Final = 10_000  # a long list is saved less often: 100 kB a second at most
+SAVE_NS_MIN: Final = 1_000_000_000  # minimum interval between saves of process-driven changes
+SAVE_NS_PER_BYTE: Final = 10_000  # a long list is saved less often: at most 100 kB per second
 FAULTS: Final = Bound(
     noun="alarm_reported",
     unit="faults",
-    what="faults that devices report of themselves and that are in the list of alarms",
-    beyond="further ones are not shown",
+    what="device-reported faults in the alarm list",
+    beyond="further faults are not listed",
     lost="refused",
 )
 
 
 class AlarmService(FlowService[AlarmPlan]):
-    """Implements `Alarms`, `ReportedAlarms` and `AlarmSource`."""
+    """The alarm service. Implements `Alarms`, `ReportedAlarms` and `AlarmSource`."""
 
     def __init__(
         self,
@@ -62,7 +64,7 @@ class AlarmService(FlowService[AlarmPlan]):
         run_in_thread: RunInThread,
         launch: Launch,
     ) -> None:
-        """Reads what was in the list before. `state`: the state directory."""
+        """Load the saved alarm list from the state directory, `state`."""
         self._hub: Final = hub
         self._clock: Final = clock
         self._run_in_thread: Final = run_in_thread
@@ -71,7 +73,8 @@ class AlarmService(FlowService[AlarmPlan]):
         self._history: Final = AlarmHistory(filesystem, state)
         self._damage = ""
         self._before: SavedAlarms | None = self._read()
-        first = max(self._before.sequence + 1, clock.wall_ns() // 1_000_000)  # higher than any that was told
+        # above any sequence number already published
+        first = max(self._before.sequence + 1, clock.wall_ns() // 1_000_000)
         self._register: Final = AlarmRegister(self._changed, first=first)
         self._reported: Final = ReportedFaults(self._register)
         self._events: Final = AlarmEvents(note=hub.note, is_blocked=hub.is_blocked, clock=clock)
@@ -88,20 +91,22 @@ class AlarmService(FlowService[AlarmPlan]):
         self._fault_sources: Collection[str] = ()
         self._is_flushing = False
         self._is_saved = True
-        self._save_ns = 0  # not before
+        self._save_ns = 0  # earliest time for the next save
 
     def _read(self) -> SavedAlarms:
         try:
             return self._storage.read()
         except StorageError as error:
-            self._damage = f"{error}: alarms that were acknowledged, shelved or out of service are not known"
-            _log.error("the list of alarms begins anew", extra={"reason": str(error)})
+            self._damage = f"{error}: the acknowledged, shelved and out-of-service states of alarms are lost"
+            _log.error(
+                "cannot load the alarm list: starting with an empty list", extra={"reason": str(error)}
+            )
             return SavedAlarms()
 
-    # As a service
+    # Service lifecycle
 
     def connect(self, section: AlarmPlan) -> Iterable[Subscription]:
-        """As `FlowService.connect`: these are the alarms from now on."""
+        """Replace the configured alarms with those of the plan. Implements `FlowService.connect`."""
         now = self._now()
         saved, self._before = self._before, None
         if saved is not None:
@@ -117,44 +122,46 @@ class AlarmService(FlowService[AlarmPlan]):
         self._register.watch_flood(self._register.find(section.flood_spec.name), section.flood)
         if saved is not None:
             self._register.flood.restore(saved.flood, now.wall_ns - now.monotonic_ns, now.monotonic_ns)
-        known, self._layouts = self._layouts, {}
-        for one in section.layouts:
-            before = known.get(one.layout)
-            is_same = before is not None and before[0] == one
-            self._layouts[one.layout] = (
-                before if is_same and before is not None else (one, self._watched(one))
+        previous, self._layouts = self._layouts, {}
+        for planned in section.layouts:
+            before = previous.get(planned.layout)
+            is_same = before is not None and before[0] == planned
+            self._layouts[planned.layout] = (
+                before if is_same and before is not None else (planned, self._watched(planned))
             )
         watches = {watch.alarm: watch for watch in self._silences}
         self._silences = []
-        for silence in section.silences:
-            alarm = self._register.get(silence.spec.name)
+        for no_data in section.silences:
+            alarm = self._register.get(no_data.spec.name)
             watch = watches.get(alarm)
-            is_same = watch is not None and watch.sources == silence.sources
+            is_same = watch is not None and watch.sources == no_data.sources
             self._silences.append(
-                watch if is_same and watch is not None else SilenceWatch(alarm, silence.sources, now)
+                watch if is_same and watch is not None else SilenceWatch(alarm, no_data.sources, now)
             )
-        return ()  # it looks at whole batches: a stream of its own for each layout would cost more
+        return ()  # it watches whole batches, which is cheaper than a subscription per layout
 
-    def _watched(self, one: PlannedLayout) -> LayoutAlarms:
-        alarms = [[self._register.get(spec.name) for spec in own] for own in one.specs]
-        return LayoutAlarms(self._register, one.columns, alarms)
+    def _watched(self, planned: PlannedLayout) -> LayoutAlarms:
+        alarms = [[self._register.get(spec.name) for spec in column_specs] for column_specs in planned.specs]
+        return LayoutAlarms(self._register, planned.columns, alarms)
 
-    async def start(self, section: AlarmPlan) -> None:  # noqa: ARG002 - it is connected
-        """Begin to look at values."""
+    async def start(self, section: AlarmPlan) -> None:  # noqa: ARG002 - `connect` has applied it
+        """Start evaluating values."""
         self._look_at_values()
 
-    async def reload(self, section: AlarmPlan) -> bool:  # noqa: ARG002 - as above
-        """As `start`."""
+    async def reload(self, section: AlarmPlan) -> bool:  # noqa: ARG002 - `connect` has applied it
+        """Start evaluating the values of the new plan's layouts."""
         self._look_at_values()
         return True
 
     def _look_at_values(self) -> None:
-        """Be told of each batch from now on, and of what is known already: it may not come again."""
+        """Watch the batches of each planned layout, and evaluate the current values, which may not be sent
+        again.
+        """
         image = self._hub.image
         for layout in self._followed - self._layouts.keys():
             if image.has(layout):
                 snapshot = image.snapshot(layout)
-                snapshot.watchers = tuple([one for one in snapshot.watchers if one != self._take])
+                snapshot.watchers = tuple([watcher for watcher in snapshot.watchers if watcher != self._take])
         self._followed = set(self._layouts)
         for layout, (plan, alarms) in self._layouts.items():
             snapshot = image.snapshot(layout)
@@ -166,7 +173,7 @@ class AlarmService(FlowService[AlarmPlan]):
         self._settle()
 
     async def stop(self) -> None:
-        """Save the list."""
+        """Stop evaluating values, flush pending changes and save the alarm list."""
         self._timer.cancel()
         self._layouts = {}
         self._look_at_values()
@@ -176,7 +183,7 @@ class AlarmService(FlowService[AlarmPlan]):
         self._storage.close()
 
     def each_second(self) -> None:
-        """What depends on time alone."""
+        """Run the time-based checks, and start any history write or save that is due."""
         now = self._now()
         self._register.each_second(now)
         self._reported.forget_normal(now)
@@ -190,30 +197,33 @@ class AlarmService(FlowService[AlarmPlan]):
         if not self._is_saved and now.monotonic_ns >= self._save_ns and not self._requests.turn.locked():
             self._launch("save alarms", self._save())
 
-    # What the plant does
+    # Process values and device faults
 
     def _take(self, batch: Batch) -> None:
-        """A scan, or events: the hub is not done with it yet."""
-        found = self._layouts.get(batch.layout)
-        if found is not None and found[1].take(batch, self._now):
+        """Evaluate a batch of scanned values or events.
+
+        The hub calls this while it is processing the batch.
+        """
+        entry = self._layouts.get(batch.layout)
+        if entry is not None and entry[1].take(batch, self._now):
             self._settle()
 
     def report(self, device: str, faults: Collection[Fault], *, part: str = "") -> None:
-        """As `ReportedAlarms.report`."""
+        """Replace the active faults of one part of a device. Implements `ReportedAlarms.report`."""
         self._reported.report(device, faults, part, self._now())
         self._settle()
 
     def lost(self, device: str) -> None:
-        """As `ReportedAlarms.lost`."""
+        """Mark a device's alarms as bad because communication is lost. Implements `ReportedAlarms.lost`."""
         self._reported.lost(device, self._now())
         self._settle()
 
     def active_faults(self, device: str, *, part: str = "") -> Collection[Fault]:
-        """As `ActiveFaults.active_faults`."""
+        """Return the active faults of one part of a device. Implements `ActiveFaults.active_faults`."""
         return self._reported.active(device, part)
 
     def fault_sources(self) -> Collection[str]:
-        """As `FaultSources.fault_sources`."""
+        """Return the names of the sources that can report faults. Implements `FaultSources.fault_sources`."""
         return self._fault_sources
 
     def _on_deadline(self, now_ns: int) -> None:
@@ -221,7 +231,7 @@ class AlarmService(FlowService[AlarmPlan]):
         self._settle()
 
     def _settle(self) -> None:
-        """After any change: look again when a delay is over, and soon tell uplinks."""
+        """After any change, reset the timer for the next delay and schedule publishing to uplinks."""
         self._timer.set(self._register.deadline_ns())
         if self._events.are_waiting and not self._is_flushing:
             self._is_flushing = True
@@ -241,12 +251,12 @@ class AlarmService(FlowService[AlarmPlan]):
             if state.is_active:
                 _log.warning("alarm", extra={**facts, "value": state.value})
             else:
-                _log.info("alarm is over", extra=facts)
-        for told in tuple(self._told):
+                _log.info("alarm cleared", extra=facts)
+        for listener in tuple(self._told):
             try:
-                told(state)
-            except Exception:  # noqa: BLE001 - the fault of one listener must not stop the reading of devices
-                _log.exception("cannot tell of an alarm", extra={"alarm": state.name})
+                listener(state)
+            except Exception:  # noqa: BLE001 - a failing listener must not stop devices from being read
+                _log.exception("alarm listener failed", extra={"alarm": state.name})
 
     def _known(self, layout: Layout) -> LayoutState:
         snapshot = self._hub.image.snapshot(layout)
@@ -255,16 +265,16 @@ class AlarmService(FlowService[AlarmPlan]):
     def _now(self) -> ClockReading:
         return ClockReading(self._clock.wall_ns(), self._clock.monotonic_ns())
 
-    # The disk
+    # Persistence
 
     async def _write_history(self) -> None:
         await self._run_in_thread(self._history.write)
 
     async def past(self, since_ms: int) -> Sequence[AlarmChange]:
-        """When alarms became active and when they were over, oldest first."""
-        found: list[AlarmChange] = []
-        await self._run_in_thread(lambda: found.extend(self._history.read(since_ms)))
-        return found
+        """Return the history of alarms being raised and clearing since `since_ms`, oldest first."""
+        changes: list[AlarmChange] = []
+        await self._run_in_thread(lambda: changes.extend(self._history.read(since_ms)))
+        return changes
 
     def _to_save(self, proposed: Iterable[AlarmState] = ()) -> SavedAlarms:
         alarms = tuple(self._register.saved(proposed))
@@ -275,7 +285,7 @@ class AlarmService(FlowService[AlarmPlan]):
         async with self._requests.turn:
             if self._is_saved:
                 return
-            self._is_saved = True  # what changes from here on is saved next time
+            self._is_saved = True  # later changes are included in the next save
             saved, size = self._to_save(), [0]
             try:
                 await self._run_in_thread(lambda: size.append(self._storage.save(saved)))
@@ -283,81 +293,84 @@ class AlarmService(FlowService[AlarmPlan]):
             except StorageError as error:
                 self._is_saved = False
                 if not self._damage:
-                    _log.error("the list of alarms is not kept for a restart", extra={"reason": str(error)})
-                self._damage = f"the list of alarms is not kept: {error}"
+                    _log.error(
+                        "cannot save the alarm list: it will not survive a restart",
+                        extra={"reason": str(error)},
+                    )
+                self._damage = f"cannot save the alarm list: {error}"
             pause_ns = max(SAVE_NS_MIN, size[-1] * SAVE_NS_PER_BYTE)
             self._save_ns = self._clock.monotonic_ns() + pause_ns
 
-    # Alarms
+    # The `Alarms` interface
 
     def current(self) -> Sequence[AlarmState]:
-        """As `Alarms.current`."""
+        """Return the states of the listed alarms. Implements `Alarms.current`."""
         return self._pages.current()
 
     def find(self, name: str) -> AlarmState | None:
-        """As `Alarms.find`."""
+        """Return the state of the named alarm, or None. Implements `Alarms.find`."""
         alarm = self._register.find(name)
         return None if alarm is None else alarm.shown()
 
     def configured(self) -> Collection[AlarmState]:
-        """As `Alarms.configured`."""
+        """Return the states of all alarms, including normal ones. Implements `Alarms.configured`."""
         return [alarm.shown() for alarm in self._register.all()]
 
-    def subscribe(self, told: Callable[[AlarmState], None]) -> Callable[[], None]:
-        """As `Alarms.subscribe`."""
-        self._told.append(told)
+    def subscribe(self, listener: Callable[[AlarmState], None]) -> Callable[[], None]:
+        """Register a listener for alarm changes, and return a function that unsubscribes it."""
+        self._told.append(listener)
 
-        def end() -> None:
-            if told in self._told:
-                self._told.remove(told)
+        def unsubscribe() -> None:
+            if listener in self._told:
+                self._told.remove(listener)
 
-        return end
+        return unsubscribe
 
     async def acknowledge(self, name: str, *, by: str, comment: str = "", sequence: int | None = None) -> str:
-        """As `Alarms.acknowledge`."""
+        """Acknowledge an alarm. Return the rejection reason, or "" on success."""
         return await self._do(
             name, Request(action=AlarmAction.ACKNOWLEDGE, by=by, comment=comment, sequence=sequence)
         )
 
     async def confirm(self, name: str, *, by: str, comment: str = "", sequence: int | None = None) -> str:
-        """As `Alarms.confirm`."""
+        """Confirm that an alarm's cause is resolved. Return the rejection reason, or "" on success."""
         return await self._do(
             name, Request(action=AlarmAction.CONFIRM, by=by, comment=comment, sequence=sequence)
         )
 
     async def comment(self, name: str, text: str, *, by: str) -> str:
-        """As `Alarms.comment`."""
+        """Add a comment to an alarm. Return the rejection reason, or "" on success."""
         return await self._do(name, Request(action=AlarmAction.COMMENT, by=by, comment=text))
 
     async def shelve(
         self, name: str, *, for_ns: int | None, by: str, comment: str = "", once: bool = False
     ) -> str:
-        """As `Alarms.shelve`."""
+        """Shelve an alarm, for the maximum time if `for_ns` is None. Return the rejection reason, or ""."""
         for_ns = self._requests.shelve_max_ns if for_ns is None else for_ns
         request = Request(action=AlarmAction.SHELVE, by=by, comment=comment, for_ns=for_ns, once=once)
         return await self._do(name, request)
 
     async def unshelve(self, name: str, *, by: str, comment: str = "") -> str:
-        """As `Alarms.unshelve`."""
+        """Unshelve an alarm. Return the rejection reason, or "" on success."""
         return await self._do(name, Request(action=AlarmAction.UNSHELVE, by=by, comment=comment))
 
     async def take_out_of_service(self, name: str, *, by: str, comment: str = "") -> str:
-        """As `Alarms.take_out_of_service`."""
+        """Take an alarm out of service. Return the rejection reason, or "" on success."""
         return await self._do(name, Request(action=AlarmAction.OUT_OF_SERVICE, by=by, comment=comment))
 
     async def return_to_service(self, name: str, *, by: str, comment: str = "") -> str:
-        """As `Alarms.return_to_service`."""
+        """Return an alarm to service. The result is the rejection reason, or "" on success."""
         return await self._do(name, Request(action=AlarmAction.IN_SERVICE, by=by, comment=comment))
 
     async def _do(self, name: str, request: Request) -> str:
-        refused = await self._requests.execute(request, [name])
+        rejections = await self._requests.execute(request, [name])
         self._settle()
-        return refused[name]
+        return rejections[name]
 
-    # For `/v1/alarms` and messages
+    # For `/v1/alarms` and uplink commands
 
     def listed(self) -> AlarmList:
-        """As `AlarmSource.listed`."""
+        """Return the current alarm list. Implements `AlarmSource.listed`."""
         return self._pages.listed()
 
     def execute(
@@ -367,26 +380,28 @@ class AlarmService(FlowService[AlarmPlan]):
         done: Callable[[AlarmsDone], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """As `AlarmSource.execute`."""
+        """Execute a request and report the result through a callback. Implements `AlarmSource.execute`."""
         self._pages.execute(request, done=done, refused=refused)
 
-    # What is said of it
+    # Status and metrics
 
     def health(self) -> ServiceHealth:
-        """That values are read and sent does not depend on it."""
+        """Report storage errors only as warnings, because reading and publishing values do not depend on
+        alarms.
+        """
         return ServiceHealth(warnings=(self._damage,) if self._damage else ())
 
     def status(self) -> object:
-        """How many there are."""
+        """Return the alarm counts."""
         return self._pages.counts()
 
     def summary(self) -> str:
-        """How many wait for somebody."""
+        """Return the number of active alarms as text, or "" if there are none."""
         counts = self._pages.counts()
         return f"alarms {counts.active} active" if counts.active else ""
 
     def levels(self) -> Iterable[Level]:
-        """What is bounded here."""
+        """Return the depths and limits of the service's queues and fault table."""
         return (
             self._events.level(),
             self._history.level(),
@@ -394,12 +409,12 @@ class AlarmService(FlowService[AlarmPlan]):
         )
 
     def metrics(self) -> Iterable[Family]:
-        """By priority."""
+        """Return the alarm metrics, by priority."""
         return self._pages.metrics()
 
 
 def create(ports: Ports) -> AlarmService:
-    """Create the service `alarms`."""
+    """Create the `alarms` service."""
     return AlarmService(
         hub=ports.host(Hub),
         clock=ports.clock,

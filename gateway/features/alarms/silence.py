@@ -1,4 +1,4 @@
-"""Devices and tags that have had no value for some time."""
+"""No-data alarms, for devices and tags that have had no value for some time."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ from gateway.features.alarms.register import AlarmRegister
 
 
 class Source(msgspec.Struct, frozen=True):
-    """What would show that somebody is there: a whole layout, or one column of it."""
+    """The values that show a device or tag to be alive: a whole layout, or one of its columns."""
 
     layout: Layout
     column: int | None
-    old_after_ns: int | None  # older values do not count; None: values come only when they change
+    old_after_ns: int | None  # older values do not count; None if values are reported only on change
 
 
 class LayoutState(msgspec.Struct, frozen=True):
-    """What is known of a layout now."""
+    """The current qualities and arrival times of a layout's values."""
 
     quality: Quality | Sequence[Quality]
-    monotonic_ns: int | Sequence[int]  # when it came
+    monotonic_ns: int | Sequence[int]  # when the values arrived
 
 
 class SilenceWatch:
-    """One alarm, looked at each second."""
+    """Monitors one no-data alarm. It is checked every second."""
 
     def __init__(self, alarm: Alarm, sources: Sequence[Source], now: ClockReading) -> None:
         self.alarm: Final = alarm
@@ -37,14 +37,14 @@ class SilenceWatch:
         check = alarm.spec.check
         assert isinstance(check, Silence)
         self._check: Final = check
-        # After a start there is time to speak, but who was silent before it still is.
+        # After a start, a source gets the full timeout, unless its alarm was already active.
         self._heard_ns = now.monotonic_ns - (check.after_ns if alarm.state.is_active else 0)
 
     def look(
-        self, register: AlarmRegister, known: Callable[[Layout], LayoutState], now: ClockReading
+        self, register: AlarmRegister, state_of: Callable[[Layout], LayoutState], now: ClockReading
     ) -> None:
-        """Whether it has been silent for too long."""
-        if any(_is_there(one, known(one.layout), now.monotonic_ns) for one in self.sources):
+        """Raise or clear the alarm, depending on how long there has been no fresh value."""
+        if any(_is_there(source, state_of(source.layout), now.monotonic_ns) for source in self.sources):
             self._heard_ns = now.monotonic_ns
         is_silent = now.monotonic_ns - self._heard_ns >= self._check.after_ns
         if is_silent is not self.alarm.state.is_active:
@@ -52,16 +52,18 @@ class SilenceWatch:
             register.judge(self.alarm, reading, now, holds=is_silent)
 
 
-def _is_there(source: Source, known: LayoutState, now_ns: int) -> bool:
-    """Whether something of it has a value that is not too old."""
-    quality, came_ns, column = known.quality, known.monotonic_ns, source.column
+def _is_there(source: Source, state: LayoutState, now_ns: int) -> bool:
+    """Return whether the source has at least one value that is not bad, and has been updated
+    recently enough.
+    """
+    quality, received_ns, column = state.quality, state.monotonic_ns, source.column
     if column is not None:
         quality = quality if isinstance(quality, int) else quality[column]
-        came_ns = came_ns if isinstance(came_ns, int) else came_ns[column]
+        received_ns = received_ns if isinstance(received_ns, int) else received_ns[column]
     if isinstance(quality, int):
         if quality & BAD:
             return False
-    elif all(one & BAD for one in quality):
+    elif all(item & BAD for item in quality):
         return False
-    newest_ns = came_ns if isinstance(came_ns, int) else max(came_ns)
+    newest_ns = received_ns if isinstance(received_ns, int) else max(received_ns)
     return source.old_after_ns is None or now_ns - newest_ns < source.old_after_ns

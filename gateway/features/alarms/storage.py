@@ -1,4 +1,4 @@
-"""What of alarms is on disk: their states, and who did what to them. Every method blocks."""
+"""Persists alarm states and the audit log of operator actions. Every method blocks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FILE: Final = "alarms"
 
 
 class SavedAlarms(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Those in the list, and the sequence of the last change."""
+    """The contents of the alarms file: the listed alarms and the sequence number of the last change."""
 
     sequence: int = 0
     alarms: tuple[AlarmState, ...] = ()
@@ -28,46 +28,49 @@ class SavedAlarms(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class AlarmLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One thing that somebody did to one alarm: a line of JSON in `audit/alarms-*`."""
+    """The audit record of one operator action on one alarm, stored as a line of JSON in `audit/alarms-*`."""
 
     time: str
     by: str
     alarm: str
     did: str
     comment: str = ""
-    until: str = ""  # of shelving
+    until: str = ""  # end of shelving
 
 
 class AlarmStorage:
-    """In the state directory."""
+    """The alarms file and the alarm audit log in the state directory."""
 
     def __init__(self, filesystem: FileSystem, state: Path) -> None:
         self._file: Final = WholeFile(filesystem, state / FILE)
         self._audit: Final = Series(filesystem, state / "audit", "alarms")
 
     def read(self) -> SavedAlarms:
-        """What was saved last. Raises `StorageError`."""
+        """Return the last saved alarms. Raises `StorageError`."""
         return self._file.read_json(SavedAlarms, default=SavedAlarms())
 
     def save(self, saved: SavedAlarms) -> int:
-        """Durable when it returns; its size. Raises `StorageError`."""
+        """Save the alarms durably and return the size in bytes. Raises `StorageError`."""
         body = msgspec.json.encode(saved)
         self._file.write(body)
         return len(body)
 
     def save_actions(self, lines: Iterable[AlarmLine], saved: SavedAlarms) -> None:
-        """First who did what, then what follows from it. Raises `StorageError`: then nothing was done."""
+        """Write the audit records, then the resulting states.
+
+        Raises `StorageError`, in which case no action took effect.
+        """
         lines = tuple(lines)
         self._audit.write(*lines, sync=True)
         try:
             self.save(saved)
         except StorageError:
             undone = [
-                msgspec.structs.replace(line, did=f"not {line.did}: it could not be kept") for line in lines
+                msgspec.structs.replace(line, did=f"not {line.did}: it could not be saved") for line in lines
             ]
             self._audit.write(*undone, sync=True)
             raise
 
     def close(self) -> None:
-        """Give the audit file back."""
+        """Close the audit file."""
         self._audit.close()

@@ -1,4 +1,4 @@
-"""Decides which system alarms a health report calls for."""
+"""Derives the faults for system alarms from a health report."""
 
 from __future__ import annotations
 
@@ -16,11 +16,12 @@ from gateway.pipeline.status.model import HealthReport
 from gateway.pipeline.status.verdicts import Verdict
 from gateway.pipeline.views.source import UplinkStatus
 
-HOLD_NS: Final = 30 * NS_PER_S  # for a fault to become an alarm, and to clear: flapping is one alarm
-UPLINK_NS: Final = 300 * NS_PER_S  # a broker that restarts is no alarm
+# delay before a fault is raised or cleared, so that flapping causes only one alarm
+HOLD_NS: Final = 30 * NS_PER_S
+UPLINK_NS: Final = 300 * NS_PER_S  # long enough that a broker restart raises no alarm
 OLD_BACKLOG_S: Final = 3600.0
 CODE_CHARACTERS_MAX: Final = 80
-UPLINK_PART: Final = "line"  # budgets of uplinks have alarms of their own
+UPLINK_PART: Final = "line"  # distinguishes connection alarms from an uplink's budget alarms
 
 _NUMBER: Final = re.compile(r"\d[\d.,:]*")
 _WELL: Final = frozenset({ComponentState.OK, ComponentState.STANDBY})
@@ -28,7 +29,7 @@ _NOT_CONNECTED: Final = frozenset({ComponentState.DOWN, ComponentState.STARTING}
 
 
 class SystemFault(msgspec.Struct, frozen=True, kw_only=True):
-    """A condition that holds now. Its alarm is named `source:part code`."""
+    """A current fault of the gateway itself. Its alarm is named `source:part code`."""
 
     source: str
     part: str = ""
@@ -36,8 +37,8 @@ class SystemFault(msgspec.Struct, frozen=True, kw_only=True):
     text: str
     priority: AlarmPriority = AlarmPriority.MEDIUM
     after_ns: int = HOLD_NS  # it becomes an alarm when it has lasted this long
-    component: str = ""  # the id of the failing component, if it is about one
-    is_outage: bool = False  # it holds only while the component is down, not while it fails in another way
+    component: str = ""  # ID of the failing component, if there is one
+    is_outage: bool = False  # holds only while the component is down, not while it fails in another way
 
 
 def component_faults(report: HealthReport, site: Site) -> Iterator[SystemFault]:
@@ -56,7 +57,7 @@ def unwell_components(report: HealthReport) -> set[str]:
 
 
 def component_code(name: str) -> str:
-    """Return the name of a component in the form that the code of an alarm allows."""
+    """Convert a component's name to a valid alarm code."""
     return name.replace("/", " ")[:CODE_CHARACTERS_MAX]
 
 
@@ -82,7 +83,7 @@ def _fault_of(verdict: Verdict, site: Site) -> SystemFault | None:
             is_outage=True,
         )
     if kind is ComponentKind.SITE and is_down:
-        text = f"the site {name} is not reached{because}"
+        text = f"site {name} is unreachable{because}"
         return SystemFault(
             source=site_source(name), code="not reached", text=text, after_ns=UPLINK_NS, is_outage=True
         )
@@ -109,10 +110,10 @@ def _has_other_alarm(verdict: Verdict, *, site: str) -> bool:
     if facts.kind is ComponentKind.SITE:
         return facts.name == site  # see `site_faults`
     if facts.kind is ComponentKind.SERVICE:
-        # The surroundings are the clock and certificates. The configuration raises its own alarm.
+        # `surroundings` covers the clock and certificates. The configuration raises its own alarm.
         is_covered = facts.name in {"surroundings", "configuration"}
         return is_covered or _about_certificates(verdict) == verdict.reason.split("; ")
-    return facts.kind is ComponentKind.RECIPIENT  # `notify NAME:failing`
+    return facts.kind is ComponentKind.RECIPIENT  # covered by the alarm `notify NAME:failing`
 
 
 def _about_certificates(verdict: Verdict) -> list[str]:
@@ -125,12 +126,13 @@ def backlog_faults(uplinks: Iterable[UplinkStatus]) -> Iterator[SystemFault]:
     """Yield a fault for each uplink with an old backlog, even if it makes progress."""
     for uplink in uplinks:
         if (uplink.backlog_age_s or 0) > OLD_BACKLOG_S:
-            text = f"values have waited for uplink {uplink.name} for over an hour"
+            text = f"the backlog of uplink {uplink.name} is more than an hour old"
             yield SystemFault(source=uplink_source(uplink.name), part=UPLINK_PART, code="backlog", text=text)
 
 
 def site_faults(site: str, problems: Iterable[str]) -> Iterator[SystemFault]:
     """Yield a fault for each problem between this site and the others."""
     for problem in problems:
-        code = _NUMBER.sub("#", problem)[:CODE_CHARACTERS_MAX]  # stays the same while only figures change
+        # the code stays the same while only the numbers change
+        code = _NUMBER.sub("#", problem)[:CODE_CHARACTERS_MAX]
         yield SystemFault(source=site_source(site), code=code, text=problem, priority=AlarmPriority.HIGH)

@@ -1,4 +1,4 @@
-"""The list of alarms for people and programs, and what they ask for over `/v1/alarms`."""
+"""Builds the alarm list, counts and metrics, and executes requests to `/v1/alarms`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from gateway.features.alarms.register import AlarmRegister
 
 
 class AlarmPages:
-    """Implements `AlarmSource`."""
+    """Lists alarms and executes operator requests. Implements `AlarmSource`."""
 
     def __init__(
         self,
@@ -34,47 +34,51 @@ class AlarmPages:
         launch: Launch,
         done: Callable[[], None],
     ) -> None:
-        """`done()`: something was changed."""
+        """`done` is called after each request has been executed."""
         self._register: Final = register
         self._requests: Final = requests
         self._launch: Final = launch
         self._done: Final = done
 
     def current(self) -> Sequence[AlarmState]:
-        """As `Alarms.current`."""
+        """Return the states of the listed alarms, by descending priority and then newest first."""
         states = [alarm.state for alarm in self._register.listed()]
-        return sorted(states, key=lambda one: (-one.priority, -(one.onset_ns or one.changed_ns), one.name))
+        return sorted(
+            states, key=lambda state: (-state.priority, -(state.onset_ns or state.changed_ns), state.name)
+        )
 
     def counts(self) -> AlarmCounts:
-        """Those that are silenced count by themselves."""
+        """Return the alarm counts. Silenced alarms count only as shelved or out of service."""
         states = [alarm.state for alarm in self._register.listed()]
-        heard = [one for one in states if not one.is_silenced_by_people]
+        unsilenced = [state for state in states if not state.is_silenced_by_people]
         return AlarmCounts(
-            active=sum(one.is_active for one in heard),
-            unacknowledged=sum(not one.is_acknowledged for one in heard),
-            urgent=sum(one.priority is AlarmPriority.URGENT for one in heard),
-            shelved=sum(one.shelved_until_ns is not None for one in states),
-            out_of_service=sum(one.is_out_of_service for one in states),
+            active=sum(state.is_active for state in unsilenced),
+            unacknowledged=sum(not state.is_acknowledged for state in unsilenced),
+            urgent=sum(state.priority is AlarmPriority.URGENT for state in unsilenced),
+            shelved=sum(state.shelved_until_ns is not None for state in states),
+            out_of_service=sum(state.is_out_of_service for state in states),
             flood=self._register.flood.is_flood,
         )
 
     def metrics(self) -> Iterable[Family]:
-        """By priority, without those that are silenced."""
+        """Yield the numbers of active and unacknowledged alarms by priority, excluding silenced alarms."""
         states = [alarm.state for alarm in self._register.listed()]
-        heard = [one for one in states if not one.is_silenced_by_people]
-        active = Counter(one.priority for one in heard if one.is_active)
-        waiting = Counter(one.priority for one in heard if not one.is_acknowledged)
-        for name, text, found in (
-            ("gateway_alarms_active_alarms", "Active alarms, without shelved ones.", active),
-            ("gateway_alarms_unacknowledged_alarms", "Alarms that nobody has acknowledged.", waiting),
+        unsilenced = [state for state in states if not state.is_silenced_by_people]
+        active = Counter(state.priority for state in unsilenced if state.is_active)
+        waiting = Counter(state.priority for state in unsilenced if not state.is_acknowledged)
+        for name, text, counts in (
+            ("gateway_alarms_active_alarms", "Active alarms, excluding shelved ones.", active),
+            ("gateway_alarms_unacknowledged_alarms", "Unacknowledged alarms.", waiting),
         ):
-            samples = [Sample(found[one], (("priority", one.name.lower()),)) for one in AlarmPriority]
+            samples = [
+                Sample(counts[priority], (("priority", priority.name.lower()),)) for priority in AlarmPriority
+            ]
             yield Family(name=name, help=text, kind="gauge", samples=tuple(samples))
 
     # Requests
 
     def listed(self) -> AlarmList:
-        """As `AlarmSource.listed`."""
+        """Return the current alarm list. Implements `AlarmSource.listed`."""
         return AlarmList(alarms=tuple(map(alarm_view, self.current())), flood=self._register.flood.is_flood)
 
     def execute(
@@ -84,13 +88,19 @@ class AlarmPages:
         done: Callable[[AlarmsDone], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """As `AlarmSource.execute`."""
+        """Execute a request in the background and report the result through a callback.
+
+        See `AlarmSource.execute`.
+        """
         self._launch("alarms", self._execute(request, done, refused))
 
     async def _execute(
-        self, request: AlarmRequest, done: Callable[[AlarmsDone], None], refused: Callable[[int, str], None]
+        self,
+        request: AlarmRequest,
+        done: Callable[[AlarmsDone], None],
+        on_rejected: Callable[[int, str], None],
     ) -> None:
-        wanted = Request(
+        action = Request(
             action=request.action,
             by=request.by,
             comment=request.why,
@@ -98,44 +108,46 @@ class AlarmPages:
             sequence=request.sequence,
         )
         try:
-            names, unknown = self._chosen(wanted, request.names)
-            results = await self._requests.execute(wanted, names)
+            names, unknown = self._chosen(action, request.names)
+            results = await self._requests.execute(action, names)
         except Exception:
-            refused(500, "it failed; the log of the gateway has the details")
+            on_rejected(500, "internal error: see the gateway's log for details")
             raise
         self._done()
-        changed = [self._register.find(name) for name, why in results.items() if not why]
-        why_not = tuple(dict.fromkeys([*unknown, *filter(None, results.values())]))
+        changed = [self._register.find(name) for name, reason in results.items() if not reason]
+        rejections = tuple(dict.fromkeys([*unknown, *filter(None, results.values())]))
         if not changed:
-            refused(409, "; ".join(why_not))
+            on_rejected(409, "; ".join(rejections))
             return
         views = tuple(alarm_view(alarm.state) for alarm in changed if alarm is not None)
-        done(AlarmsDone(alarms=views, refused=why_not))
+        done(AlarmsDone(alarms=views, refused=rejections))
 
     def _chosen(self, request: Request, names: Iterable[str]) -> tuple[list[str], list[str]]:
-        """Names of alarms, and why some texts stand for none.
+        """Resolve names and patterns.
 
-        A tag or a device stands for all its alarms with which it can be done, and `*` for any text.
+        Return the alarm names, and an error for each pattern that selects none.
+
+        A tag or device name selects all its alarms to which the action applies, and `*` matches any text.
         """
-        found: dict[str, None] = {}
+        selected: dict[str, None] = {}
         unknown: list[str] = []
         for text in names:
             if self._register.find(text) is not None:
-                found[text] = None
+                selected[text] = None
                 continue
             patterns = [glob(text)] if ":" in text else [glob(f"{text}:*"), glob(f"{text}/*")]
             matching = [
-                one
-                for one in self._register.all()
-                if any(pattern.fullmatch(one.spec.name) for pattern in patterns)
+                alarm
+                for alarm in self._register.all()
+                if any(pattern.fullmatch(alarm.spec.name) for pattern in patterns)
             ]
-            able = [one.spec.name for one in matching if not self._requests.objection(request, one)]
-            found |= dict.fromkeys(able)
-            if not able:
+            eligible = [alarm.spec.name for alarm in matching if not self._requests.objection(request, alarm)]
+            selected |= dict.fromkeys(eligible)
+            if not eligible:
                 unknown.append(self._why_none(request, text, matching))
-        return list(found), unknown
+        return list(selected), unknown
 
     def _why_none(self, request: Request, text: str, matching: Sequence[Alarm]) -> str:
         if not matching:
             return f"there is no alarm {text}: `gateway alarms` lists them"
-        return "; ".join(dict.fromkeys(self._requests.objection(request, one) for one in matching[:3]))
+        return "; ".join(dict.fromkeys(self._requests.objection(request, alarm) for alarm in matching[:3]))

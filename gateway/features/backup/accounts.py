@@ -12,13 +12,14 @@ from gateway.api.users.store import FILE as USERS
 from gateway.disk.state_directory import TOKENS
 from gateway.features.backup.archive import BackupError
 
-ACCOUNT_FILES: Final = {f"state/{USERS}": "users", f"state/{TOKENS}": "tokens"}  # member → its JSON key
-ACCOUNT_BYTES_MAX: Final = 16 << 20  # far more than the most users and tokens need
-_Entries: TypeAlias = dict[str, dict[str, Any]]  # fields stay as they are, also those of other releases
+# archive member → its top-level JSON key
+ACCOUNT_FILES: Final = {f"state/{USERS}": "users", f"state/{TOKENS}": "tokens"}
+ACCOUNT_BYTES_MAX: Final = 16 << 20  # far more than the maximum number of users and tokens needs
+_Entries: TypeAlias = dict[str, dict[str, Any]]  # preserves all fields, including those of other releases
 
 
 class Merged(msgspec.Struct, frozen=True, kw_only=True):
-    """The content of the merged file, and warnings about access that the restore gives back."""
+    """The content of the merged file, and warnings about access that the restore grants again."""
 
     data: bytes
     warnings: tuple[str, ...]
@@ -27,9 +28,9 @@ class Merged(msgspec.Struct, frozen=True, kw_only=True):
 def merge_accounts(member: str, data: bytes, state: Path) -> Merged:
     """Merge `data`, the backup's version of one of `ACCOUNT_FILES`, with the version in `state`.
 
-    Entries that only one side has are kept. A user that both have is taken from the backup. A token that
-    both have stays as it is here, because a new token under the same name has revoked the old one.
-    Raises `BackupError` if the backup's file is damaged, and `OSError`.
+    Entries that only one side has are kept. A user that both have is taken from the backup. A token that both
+    have keeps its local version, because a new token under the same name has revoked the old one. Raises
+    `BackupError` if the backup's file is damaged, and `OSError`.
     """
     kind, path = ACCOUNT_FILES[member], state / member.removeprefix("state/")
     try:
@@ -41,7 +42,7 @@ def merge_accounts(member: str, data: bytes, state: Path) -> Merged:
     try:
         current = _parse(path.read_bytes(), kind)[1] if path.exists() else {}
     except msgspec.DecodeError:
-        warnings.append(f"{path} is damaged: only the {kind} of the backup can log in")
+        warnings.append(f"{path} is damaged: only the {kind} in the backup can log in")
     if returning := restored.keys() - current.keys():
         warnings.append(
             f"these {kind} get access from the backup: {_names(returning)}."
@@ -52,7 +53,10 @@ def merge_accounts(member: str, data: bytes, state: Path) -> Merged:
     else:
         merged = current | restored
         if changed := [name for name, user in current.items() if merged[name] != user]:
-            warnings.append(f"these users get the password and rights that they had then: {_names(changed)}")
+            warnings.append(
+                "the password and permissions of these users revert to those in the "
+                f"backup: {_names(changed)}"
+            )
     if merged != restored:
         data = msgspec.json.format(msgspec.json.encode({**document, kind: merged}), indent=2) + b"\n"
     return Merged(data=data, warnings=tuple(warnings))

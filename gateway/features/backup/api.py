@@ -1,6 +1,6 @@
-"""Backups: made and restored from the console; and the way back to as delivered.
+"""API routes for backup, restore and factory reset.
 
-A restore is looked into first. Both are done by the next start.
+A backup is verified before it is restored. A restore or reset is performed at the gateway's next start.
 """
 
 from __future__ import annotations
@@ -39,38 +39,41 @@ _NOT_IN_NAMES: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 
 
 class BackupBody(msgspec.Struct, frozen=True, kw_only=True):
-    """With a passphrase it is encrypted, and has documents, patients and secrets too."""
+    """Backup options.
+
+    With a passphrase, the backup is encrypted and also includes documents, patient data and secrets.
+    """
 
     passphrase: str = ""
 
 
 class UploadPiece(msgspec.Struct, frozen=True, kw_only=True, rename={"start": "from"}):
-    """Pieces come in order; the first begins anew."""
+    """The offset of an uploaded chunk. Chunks must arrive in order; offset 0 starts a new upload."""
 
     start: int = 0
 
 
 class Uploaded(msgspec.Struct, frozen=True, kw_only=True):
-    """So much is here."""
+    """The number of bytes uploaded so far."""
 
     size: int
 
 
 class RestoreBody(msgspec.Struct, frozen=True, kw_only=True):
-    """`gateway`: the name of this gateway, typed by who wants it."""
+    """Restore options. `gateway` is this gateway's name, which the user types as confirmation."""
 
     gateway: str = ""
     passphrase: str = ""
 
 
 class ResetBody(msgspec.Struct, frozen=True, kw_only=True):
-    """`gateway`: its name, typed by who wants it."""
+    """Factory reset options. `gateway` is this gateway's name, which the user types as confirmation."""
 
     gateway: str = ""
 
 
 def routes(ports: Ports) -> tuple[Route, ...]:
-    """Return the routes."""
+    """Create the backup, restore and reset routes of this gateway."""
     parts, configuration = management(ports), ports.host(Configuration)
     return Backups(
         parts.jobs,
@@ -85,7 +88,7 @@ def routes(ports: Ports) -> tuple[Route, ...]:
 
 
 class Backups:
-    """`/backup`, `/restore` and `/reset`."""
+    """The routes `/backup`, `/restore` and `/reset`."""
 
     def __init__(
         self,
@@ -99,7 +102,7 @@ class Backups:
         restart: Callable[[], None],
         log: AccessLog,
     ) -> None:
-        """`restart()`: end in order and begin again, as after a kill."""
+        """`restart` shuts the gateway down cleanly and starts it again, as if it had been killed."""
         self._jobs: Final = jobs
         self._gateway: Final = gateway
         self._configuration: Final = configuration
@@ -110,14 +113,14 @@ class Backups:
         self._log: Final = log
 
     def routes(self) -> tuple[Route, ...]:
-        """Of all three."""
+        """Return the backup, restore and reset routes."""
         return (
             Route(
                 method="POST",
                 path="/backup",
                 role=Role.ADMINISTRATOR,
                 handle=self._back_up,
-                summary="Make a backup. 202: a job, whose result is the file.",
+                summary="Create a backup. Returns 202 with a job whose result is the backup file.",
                 body=BackupBody,
                 gives=JobView,
             ),
@@ -126,7 +129,7 @@ class Backups:
                 path="/restore/file",
                 role=Role.ADMINISTRATOR,
                 handle=self._upload,
-                summary="Upload a backup, in pieces of at most 8 MB.",
+                summary="Upload a backup in chunks of at most 8 MB.",
                 query=UploadPiece,
                 gives=Uploaded,
             ),
@@ -135,7 +138,8 @@ class Backups:
                 path="/restore/look",
                 role=Role.ADMINISTRATOR,
                 handle=self._look,
-                summary="Read the uploaded backup whole. 202: a job, which says in `backup` what is in it.",
+                summary="Verify the uploaded backup. Returns 202 with a job whose `backup` field describes "
+                "the contents.",
                 body=RestoreBody,
                 gives=JobView,
             ),
@@ -144,8 +148,9 @@ class Backups:
                 path="/restore",
                 role=Role.ADMINISTRATOR,
                 handle=self._restore,
-                summary="Restore the uploaded backup. 202: a job, which can be stopped while it reads it. "
-                "Then the gateway begins again with it, and the job says how that went.",
+                summary="Restore the uploaded backup. Returns 202 with a job that can be stopped while it "
+                "verifies the backup. The gateway then restarts and restores it, and the job reports "
+                "the result.",
                 body=RestoreBody,
                 gives=JobView,
             ),
@@ -154,7 +159,8 @@ class Backups:
                 path="/reset",
                 role=Role.ADMINISTRATOR,
                 handle=self._reset,
-                summary="Back to as delivered: configuration, users and everything stored are deleted.",
+                summary="Perform a factory reset, which deletes the configuration, the users and all "
+                "stored data.",
                 body=ResetBody,
             ),
         )
@@ -170,34 +176,36 @@ class Backups:
         day = datetime.datetime.fromtimestamp(self._clock.wall_ns() / 1e9, datetime.UTC)
         name = _NOT_IN_NAMES.sub("_", self._gateway()) or "gateway"
         file = self._jobs.directory / f"{name}-{day:%Y%m%d-%H%M%S}.backup"
-        words = ["backup", str(file), "--config", str(self._configuration), "--state", str(self._state)]
+        arguments = ["backup", str(file), "--config", str(self._configuration), "--state", str(self._state)]
         secret: list[int] = []
         if passphrase:
             secret.append(secret_file(passphrase))
-            words += ["--with-secrets", "--passphrase-file", f"/dev/fd/{secret[0]}"]
-        job = self._jobs.start("backup", request.caller.name, words, result=file, files=secret)
+            arguments += ["--with-secrets", "--passphrase-file", f"/dev/fd/{secret[0]}"]
+        job = self._jobs.start("backup", request.caller.name, arguments, result=file, files=secret)
         return answer(job.view(), 202)
 
     async def _upload(self, request: Request) -> Answer:
-        begin = request.fields(UploadPiece).start
+        offset = request.fields(UploadPiece).start
         if self._jobs.is_running(*READING):
-            raise Refused(409, "the backup of before is being read: wait for that, or stop it")
-        return answer(Uploaded(size=await self._worker.run(lambda: self._write(begin, request.body))))
+            raise Refused(
+                409, "the previously uploaded backup is still being read: wait for the job or stop it"
+            )
+        return answer(Uploaded(size=await self._worker.run(lambda: self._write(offset, request.body))))
 
-    def _write(self, begin: int, data: bytes) -> int:
-        if begin + len(data) > UPLOAD_BYTES_MAX:
-            raise Refused(413, "this backup is too large for the console: `gateway restore FILE` takes it")
+    def _write(self, offset: int, data: bytes) -> int:
+        if offset + len(data) > UPLOAD_BYTES_MAX:
+            raise Refused(413, "this backup is too large for the console: use `gateway restore FILE`")
         self._jobs.directory.mkdir(mode=0o700, exist_ok=True)
         path = self._jobs.directory / UPLOAD
         try:
-            size = path.stat().st_size if begin else 0
-            if size != begin:
-                raise Refused(409, f"found a piece from {begin}, expected one from {size}", field="from")
-            with path.open("ab" if begin else "wb") as file:
+            size = path.stat().st_size if offset else 0
+            if size != offset:
+                raise Refused(409, f"found a chunk at offset {offset}, expected offset {size}", field="from")
+            with path.open("ab" if offset else "wb") as file:
                 file.write(data)
                 return file.tell()
         except OSError as error:
-            raise Refused(507, f"the backup cannot be stored: {error.strerror}") from error
+            raise Refused(507, f"cannot store the backup: {error.strerror}") from error
 
     async def _look(self, request: Request) -> Answer:
         job = await self._read("check", request.caller, request.json(RestoreBody).passphrase)
@@ -207,84 +215,93 @@ class Backups:
         body, caller = request.json(RestoreBody), request.caller
         self._judge_name(body.gateway)
 
-        async def begin_again(job: Job) -> None:
+        async def restart_with_backup(job: Job) -> None:
             assert job.backup is not None
-            made = f"{job.backup.gateway}, made at {rfc3339(job.backup.created_ms * 1_000_000)}"
-            await self._log.change(caller, "restore", made)
+            description = f"{job.backup.gateway}, created at {rfc3339(job.backup.created_ms * 1_000_000)}"
+            await self._log.change(caller, "restore", description)
             upload = str(self._jobs.directory / UPLOAD)
-            asked = RestoreRequest(backup=upload, by=caller.name, job=job.id, begun_ms=job.begun_ms)
-            await self._worker.run(lambda: write_request(self._state, asked))
+            restore_request = RestoreRequest(backup=upload, by=caller.name, job=job.id, begun_ms=job.begun_ms)
+            await self._worker.run(lambda: write_request(self._state, restore_request))
             if body.passphrase:
-                # An open file that only this process and the one after it have
+                # An in-memory file that only this process and its successor can read
                 os.environ["GATEWAY_RESTORE_PASSPHRASE_FD"] = str(secret_file(body.passphrase))
             job.is_final = True
-            job.lines.append("all of it is sound: the gateway begins again with it")
+            job.lines.append("backup verified: the gateway is restarting to restore it")
             self._restart()
 
-        job = await self._read("restore", caller, body.passphrase, begin_again)
+        job = await self._read("restore", caller, body.passphrase, restart_with_backup)
         return answer(job.view(), 202)
 
     async def _read(
         self,
-        what: str,
+        job_kind: str,
         caller: Caller,
         passphrase: str,
-        then: Callable[[Job], Awaitable[None]] | None = None,
+        on_verified: Callable[[Job], Awaitable[None]] | None = None,
     ) -> Job:
-        """A job that reads the uploaded backup. `then(job)`: what follows if it is sound."""
+        """Start a job that verifies the uploaded backup.
+
+        `on_verified` is awaited with the job if the backup is valid.
+        """
         upload = self._jobs.directory / UPLOAD
         if not await self._worker.run(upload.exists):
             raise Refused(409, "upload a backup first")
         folder = await self._worker.run(self._jobs.new_folder)
         if self._jobs.is_running(*READING):
-            raise Refused(409, "the uploaded backup is being read: wait for that, or stop it")
+            raise Refused(409, "the uploaded backup is already being read: wait for the job or stop it")
         return self._jobs.start(
-            what,
+            job_kind,
             caller.name,
             [str(upload), str(folder / FOUND), str(self._state.absolute())],
             module="gateway.features.backup.contents",
             about="uploaded backup",
             folder=folder,
             said=passphrase,
-            then=then,
+            then=on_verified,
         )
 
     async def _reset(self, request: Request) -> Answer:
         self._judge_name(request.json(ResetBody).gateway)
-        home = self._configuration
-        if not os.access(home, os.W_OK):
-            raise Refused(409, f"the gateway may not write {home}, so its configuration would stay")
+        config_dir = self._configuration
+        if not os.access(config_dir, os.W_OK):
+            raise Refused(
+                409, f"cannot reset the configuration: the gateway has no write access to {config_dir}"
+            )
         await self._log.change(request.caller, RESET)
-        asked = RestoreRequest(backup="", by=request.caller.issuer, peer=request.caller.peer)
-        await self._worker.run(lambda: write_request(self._state, asked))
+        restore_request = RestoreRequest(backup="", by=request.caller.issuer, peer=request.caller.peer)
+        await self._worker.run(lambda: write_request(self._state, restore_request))
         self._restart()
         return Answer(202, b"{}")
 
     def _judge_name(self, typed: str) -> None:
         name = self._gateway()
         if typed != name:
-            raise Refused(400, "type the name of this gateway", field="gateway", found=typed, expected=name)
+            raise Refused(
+                400, "type this gateway's name to confirm", field="gateway", found=typed, expected=name
+            )
 
 
 class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """For the next start."""
+    """A restore or factory reset that the gateway performs at its next start."""
 
-    backup: str  # empty: back to as delivered
+    backup: str  # path of the backup; empty for a factory reset
     by: str
     peer: str = ""
-    job: str = ""  # which says what became of it
+    job: str = ""  # ID of the job that reports the outcome
     begun_ms: int = 0
 
 
 def write_request(state: Path, request: RestoreRequest) -> None:
-    """On the disk when it returns: a power cut during the restart loses nothing, and leaves no half of it."""
+    """Write the request atomically and durably, so that it survives a power cut during the restart."""
     path, data = state / RESTORE_REQUEST, msgspec.json.encode(request)
     replace_file(RealFileSystem(), path, data)
 
 
 def secret_file(text: str) -> int:
-    """A file in memory that a child or the next program reads; it has no name."""
-    descriptor = os.memfd_create("secret", 0)  # inherited by who is told of it
+    """Return the descriptor of an anonymous in-memory file with `text`, for a child or successor process to
+    read.
+    """
+    descriptor = os.memfd_create("secret", 0)  # no close-on-exec, so that it can be inherited
     os.write(descriptor, text.encode() + b"\n")
     os.lseek(descriptor, 0, os.SEEK_SET)
     return descriptor

@@ -1,10 +1,12 @@
-"""The file of a backup: a tar in a zstd frame, between a head and a foot that tell whether it is whole.
+"""The backup file format: a tar archive in a zstd frame, between a header and a footer that verify its
+integrity.
 
-Head and foot are skippable frames (RFC 8878 §3.1.2), so that `zstd -d` and `tar --zstd` read the file as it
-is; not one under a passphrase, see `encryption`. Head: magic, format u16. Foot: magic, length u64 of all that
-stands before it, SHA-256 of the same.
-The first member of the tar says what it is, the last one lists every other with its size and SHA-256.
-Little endian; nothing here needs more memory than a few chunks, whatever stands in the file.
+The header and footer are skippable frames (RFC 8878 §3.1.2), so `zstd -d` and `tar --zstd` can read the file
+directly unless it is encrypted (see `encryption`). Header: magic, format u16. Footer: magic, then the length
+(u64) and SHA-256 of everything before it. Integers are little-endian.
+
+The first tar member describes the backup, and the last lists every other member with its size and SHA-256.
+Memory use is limited to a few chunks, whatever the file contains.
 """
 
 from __future__ import annotations
@@ -33,8 +35,8 @@ from gateway.features.backup.summed import (
 )
 
 FORMAT: Final = 1
-LEVEL: Final = 3  # of zstd: about a third of the size at 200 MB/s
-WINDOW_BYTES_MAX: Final = 8 << 20  # what a reader must hold, RFC 8878 §3.1.1.1.2
+LEVEL: Final = 3  # zstd level: compresses to about a third at 200 MB/s
+WINDOW_BYTES_MAX: Final = 8 << 20  # largest zstd window that a reader must buffer, RFC 8878 §3.1.1.1.2
 HEAD_NAME: Final = "backup.json"
 MANIFEST_NAME: Final = "manifest.json"
 HEAD_JSON_BYTES_MAX: Final = 1 << 20
@@ -54,50 +56,57 @@ _BLOCK: Final = tarfile.BLOCKSIZE
 
 
 class BackupError(GatewayError):
-    """A backup cannot be made, read or put back; says which file, what is wrong with it and what to do."""
+    """A backup cannot be created, read or restored.
+
+    The message names the file, the problem and the remedy.
+    """
 
 
 class Item(msgspec.Struct, frozen=True, kw_only=True):
-    """One file of a backup."""
+    """The manifest entry of one file in a backup."""
 
     name: str  # config/…, outside/…, state/…, journal/…
     size: int
     sha256: str
     mode: int  # permissions, 0o000 to 0o777
-    owner: str = ""  # user:group, where the file has to keep them
+    owner: str = ""  # user:group, if the restored file must keep them
 
 
 class Head(msgspec.Struct, frozen=True, kw_only=True):
-    """What a backup is of. Times are ns since 1970 UTC by the clock of the machine it was made on."""
+    """The metadata of a backup.
+
+    Times are in ns since 1970 UTC, by the clock of the machine that created it.
+    """
 
     format: int = FORMAT
-    version: str  # of the program
+    version: str  # version of the gateway software
     gateway: str
     created_ns: int
-    epoch: int  # the highest used before it was begun; 0 where none was
-    journal_directory: str | None  # as the configuration says; None: in the state directory
-    outside: dict[str, str] = {}  # member → path, of files that stood outside the configuration directory
-    secrets: dict[str, str] = {}  # path as restored → where it is named, of files that are NOT in it
-    personal: tuple[str, ...] = ()  # directories and files with patients' data that are NOT in it
-    objects_left_out: int = 0  # bytes of objects that are NOT in it; -1: some, perhaps
+    epoch: int  # highest epoch used before the backup started; 0 if there was none
+    journal_directory: str | None  # as configured; None: in the state directory
+    outside: dict[str, str] = {}  # member → original path, for files outside the configuration directory
+    # restored path → where it is referenced, for secret files that are NOT included
+    secrets: dict[str, str] = {}
+    personal: tuple[str, ...] = ()  # directories and files with patient data that are NOT included
+    objects_left_out: int = 0  # bytes of objects that are NOT included; -1 if unknown
     # Earlier releases lack the following fields and ignore them. None means unknown.
     inline: dict[str, tuple[str, ...]] = {}  # member → keys whose secrets were replaced by placeholders
     origin: str = ""  # identifies the gateway and its machine
     service_user: str = ""  # user:group of the state directory
     has_console: bool | None = None  # whether the console had a certificate
-    fleet_key: str | None = None  # the public key of its fleet identity; "" if it had none
+    fleet_key: str | None = None  # the public key of the gateway's fleet identity; "" if it had none
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything that is in it besides head and manifest."""
+    """The list of all files and directories in a backup, except the metadata and the manifest itself."""
 
     files: tuple[Item, ...]
     directories: dict[str, int]  # name → permissions
-    owners: dict[str, str] = {}  # name → user:group, of the directories of the configuration
+    owners: dict[str, str] = {}  # name → user:group, for the configuration's directories
 
 
 def is_backup(path: Path) -> bool:
-    """Whether it begins like one, encrypted or not."""
+    """Return whether the file starts like a backup, encrypted or not."""
     if is_encrypted(path):
         return True
     with path.open("rb") as file:
@@ -109,12 +118,15 @@ def _head(version: int) -> bytes:
 
 
 class ArchiveWriter:
-    """`add` files one after the other, then `finish`. Raises `OSError`; makes nothing durable."""
+    """Writes a backup archive: call `add` for each file, then `finish`.
+
+    Raises `OSError`. Does not sync to disk.
+    """
 
     def __init__(self, descriptor: int, head: Head, *, passphrase: str = "") -> None:
-        """With a passphrase the file is encrypted."""
+        """Start the archive. It is encrypted if `passphrase` is given."""
         self.items: list[Item] = []
-        self.raw_bytes = 0  # of the files
+        self.raw_bytes = 0  # uncompressed size of the files added
         write = partial(write_all, descriptor)
         self._encrypted = EncryptedOutput(write, passphrase) if passphrase else None
         self._sink = SummedOutput(write if self._encrypted is None else self._encrypted.write)
@@ -127,11 +139,11 @@ class ArchiveWriter:
 
     @property
     def size(self) -> int:
-        """Bytes of the archive so far."""
+        """The number of archive bytes written so far."""
         return self._sink.size
 
     def add(self, name: str, size: int, mode: int, chunks: Iterable[bytes], *, owner: str = "") -> None:
-        """One file of exactly `size` bytes."""
+        """Add a file whose chunks must total exactly `size` bytes."""
         digest = hashlib.sha256()
         self._header(name, size, mode)
         done = 0
@@ -140,13 +152,13 @@ class ArchiveWriter:
             self._zstd.write(chunk)
             done += len(chunk)
         if done != size:
-            raise BackupError(f"{name}: {done} bytes came, {size} were announced")
+            raise BackupError(f"{name}: read {done} bytes, expected {size}")
         self._zstd.write(bytes(-size % _BLOCK))
         self.raw_bytes += size
         self.items.append(Item(name=name, size=size, sha256=digest.hexdigest(), mode=mode, owner=owner))
 
     def finish(self, directories: dict[str, int], owners: dict[str, str] | None = None) -> None:
-        """Manifest and foot."""
+        """Write the manifest and the footer."""
         manifest = Manifest(files=tuple(self.items), directories=directories, owners=owners or {})
         self._put(MANIFEST_NAME, _json(manifest), 0o600)
         self._zstd.write(bytes(2 * _BLOCK))
@@ -164,17 +176,17 @@ class ArchiveWriter:
     def _header(self, name: str, size: int, mode: int) -> None:
         problem = name_problem(name)
         if problem:
-            raise BackupError(f"{name!r} cannot stand in a backup: {problem}")
+            raise BackupError(f"cannot store {name!r} in a backup: {problem}")
         info = tarfile.TarInfo(name)
         info.size, info.mode = size, mode
         try:
             self._zstd.write(info.tobuf(tarfile.USTAR_FORMAT, "utf-8", "strict"))
         except ValueError as error:
-            raise BackupError(f"{name!r} cannot stand in a backup: {error}") from error
+            raise BackupError(f"cannot store {name!r} in a backup: {error}") from error
 
 
 class Member:
-    """One file while an archive is read. `chunks` gives its content, once."""
+    """A file in an archive that is being read. Its content can be read once, with `chunks`."""
 
     def __init__(self, name: str, size: int, mode: int, reader: ArchiveReader) -> None:
         self.name = name
@@ -183,7 +195,7 @@ class Member:
         self._reader = reader
 
     def chunks(self) -> Iterator[bytes]:
-        """Its bytes, in order."""
+        """Yield the file's content in chunks."""
         left = self.size
         while left:
             chunk = self._reader.take(min(left, CHUNK_BYTES))
@@ -192,13 +204,15 @@ class Member:
 
 
 class ArchiveReader:
-    """One pass: `head`, then `members` to the end, then `manifest`; `digests` holds what was found.
+    """Reads a backup in one pass: `head`, then all `members`, then `manifest`.
 
-    Raises `BackupError` for anything that is not a whole, undamaged backup of a format known here.
+    `digests` holds the computed hashes.
+
+    Raises `BackupError` unless the file is a complete, undamaged backup in a supported format.
     """
 
     def __init__(self, path: Path, *, passphrase: str = "") -> None:
-        """`passphrase`: of an encrypted one."""
+        """Open a backup. `passphrase` is required if it is encrypted."""
         self._path = path
         self._passphrase = passphrase
         self.manifest: Manifest | None = None
@@ -206,7 +220,7 @@ class ArchiveReader:
         try:
             self._file = path.open("rb")
         except OSError as error:
-            raise BackupError(f"{path}: cannot be opened: {error.strerror or error}") from error
+            raise BackupError(f"cannot open {path}: {error.strerror or error}") from error
         try:
             self._begin()
         except BaseException:
@@ -214,17 +228,17 @@ class ArchiveReader:
             raise
 
     def close(self) -> None:
-        """Give the file back."""
+        """Close the backup file."""
         self._file.close()
 
     @property
     def read_bytes(self) -> int:
-        """So much of `size` was read."""
+        """The number of bytes read so far, out of `size`."""
         return self._source.offset
 
-    def fault(self, what: str) -> BackupError:
-        """Names the file."""
-        return BackupError(f"{self._path}: {what}; nothing was changed: take another backup")
+    def fault(self, problem: str) -> BackupError:
+        """Return a `BackupError` that names the file and the problem."""
+        return BackupError(f"{self._path}: {problem}; nothing was changed: use another backup")
 
     def _begin(self) -> None:
         try:
@@ -236,16 +250,18 @@ class ArchiveReader:
                 self.size, read_at = encrypted.size, encrypted.read_at
             head = read_at(HEAD_BYTES, 0)
             if len(head) < HEAD_BYTES or head[:16] != _head(FORMAT)[:16]:
-                raise self.fault("not a backup of a gateway")
+                raise self.fault("not a gateway backup")
             _magic, version = _HEAD.unpack_from(head, _FRAME.size)
             if version != FORMAT:
-                raise self.fault(f"backup format {version}, this program reads {FORMAT}: use a newer program")
+                raise self.fault(
+                    f"unsupported backup format {version}, expected {FORMAT}: use a newer gateway version"
+                )
             foot = read_at(FOOT_BYTES, max(HEAD_BYTES, self.size - FOOT_BYTES))
             if len(foot) < FOOT_BYTES or foot[:8] != _FRAME.pack(_SKIPPABLE, _FOOT.size):
-                raise self.fault("truncated or not finished: its foot is missing")
+                raise self.fault("truncated or incomplete: the footer is missing")
             magic, length, self._sha256 = _FOOT.unpack_from(foot, _FRAME.size)
             if magic != _FOOT_MAGIC or length != self.size - FOOT_BYTES:
-                raise self.fault("truncated or glued together: its foot does not fit its length")
+                raise self.fault("truncated or concatenated: the footer does not match the file's length")
         except WrongPassphrase as error:
             raise BackupError(f"{self._path}: {error}; nothing was changed") from error
         except OSError as error:
@@ -263,7 +279,7 @@ class ArchiveReader:
         return self.fault(f"cannot be read: {error.strerror or error}")
 
     def take(self, size: int) -> bytes:
-        """Exactly so many bytes of the tar, at most `CHUNK_BYTES`."""
+        """Read exactly `size` bytes of the tar stream. `size` must not exceed `CHUNK_BYTES`."""
         parts: list[bytes] = []
         while size:
             try:
@@ -273,31 +289,34 @@ class ArchiveReader:
             except OSError as error:
                 raise self._unreadable(error) from error
             if not part:
-                raise self.fault("damaged: its content ends too early")
+                raise self.fault("damaged: unexpected end of data")
             parts.append(part)
             size -= len(part)
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     def members(self) -> Iterator[Member]:
-        """Every file but head and manifest; each must be read to its end before the next."""
+        """Yield every file except the metadata and the manifest.
+
+        Each must be read completely before the next.
+        """
         while True:
             member = self._next()
             if member is None:
-                raise self.fault("damaged: it ends without a manifest")
+                raise self.fault("damaged: the manifest is missing")
             if member.name == MANIFEST_NAME:
                 break
             if len(self.digests) >= MEMBERS_MAX or member.name in self.digests or member.name == HEAD_NAME:
-                raise self.fault(f"damaged: {member.name} once more, or more than {MEMBERS_MAX} files")
+                raise self.fault(f"damaged: duplicate member {member.name}, or more than {MEMBERS_MAX} files")
             self.digests[member.name] = (-1, "")
             yield member
             self._pad(member.size)
         self.manifest = self._manifest(self._whole(member, MANIFEST_BYTES_MAX))
         if self._next() is not None:
-            raise self.fault("damaged: something follows the manifest")
+            raise self.fault("damaged: unexpected data after the manifest")
         self._end()
 
     def checked(self, member: Member) -> Iterator[bytes]:
-        """Its content, summed up on the way for `manifest_problem`."""
+        """Yield a member's content, and record its size and SHA-256 for `manifest_problem`."""
         digest = hashlib.sha256()
         for chunk in member.chunks():
             digest.update(chunk)
@@ -305,20 +324,20 @@ class ArchiveReader:
         self.digests[member.name] = (member.size, digest.hexdigest())
 
     def _end(self) -> None:
-        """The sum of the whole file, and the files against the manifest."""
+        """Verify the checksum of the whole file, and check the members against the manifest."""
         try:
             self._source.drain()
         except OSError as error:
             raise self._unreadable(error) from error
         if self._source.digest.digest() != self._sha256:
-            raise self.fault("damaged: its SHA-256 is not the one in its foot")
+            raise self.fault("damaged: the SHA-256 does not match the footer")
         assert self.manifest is not None
         listed = {item.name: (item.size, item.sha256) for item in self.manifest.files}
         if len(listed) != len(self.manifest.files) or listed.keys() != self.digests.keys():
-            raise self.fault("damaged: its files are not those of its manifest")
-        for name, found in self.digests.items():
-            if found != listed[name]:
-                raise self.fault(f"damaged: {name} is not what its manifest says")
+            raise self.fault("damaged: the files do not match the manifest")
+        for name, computed in self.digests.items():
+            if computed != listed[name]:
+                raise self.fault(f"damaged: {name} does not match its manifest entry")
 
     def _next(self) -> Member | None:
         block = self.take(_BLOCK)
@@ -332,12 +351,12 @@ class ArchiveReader:
             raise self.fault(f"damaged: {error}") from error
         problem = name_problem(info.name)
         if problem or info.type != tarfile.REGTYPE or info.size < 0:
-            raise self.fault(f"refused: {info.name!r}: {problem or 'not a regular file'}")
+            raise self.fault(f"invalid member {info.name!r}: {problem or 'not a regular file'}")
         return Member(info.name, info.size, info.mode & 0o777, self)
 
     def _pad(self, size: int) -> None:
         if self.take(-size % _BLOCK).strip(b"\0"):
-            raise self.fault("damaged: bytes between two files")
+            raise self.fault("damaged: unexpected bytes between two files")
 
     def _whole(self, member: Member, size_max: int) -> bytes:
         if member.size > size_max:
@@ -349,13 +368,15 @@ class ArchiveReader:
     def _head(self) -> Head:
         member = self._next()
         if member is None or member.name != HEAD_NAME:
-            raise self.fault(f"damaged: it does not begin with {HEAD_NAME}")
+            raise self.fault(f"damaged: the first member is not {HEAD_NAME}")
         try:
             head = msgspec.json.decode(self._whole(member, HEAD_JSON_BYTES_MAX), type=Head)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise self.fault(f"damaged: {HEAD_NAME}: {error}") from error
         if head.format != FORMAT:
-            raise self.fault(f"backup format {head.format}, this program reads {FORMAT}: use a newer program")
+            raise self.fault(
+                f"unsupported backup format {head.format}, expected {FORMAT}: use a newer gateway version"
+            )
         return head
 
     def _manifest(self, data: bytes) -> Manifest:
@@ -365,25 +386,28 @@ class ArchiveReader:
             raise self.fault(f"damaged: {MANIFEST_NAME}: {error}") from error
         for name in manifest.directories:
             if problem := name_problem(name):
-                raise self.fault(f"refused: {name!r}: {problem}")
+                raise self.fault(f"invalid directory {name!r}: {problem}")
         files = {item.name for item in manifest.files}
         for name in (*files, *manifest.directories):
-            if any(above in files for above in _above(name)):
-                raise self.fault(f"refused: {name!r} lies in a file")
+            if any(parent in files for parent in _above(name)):
+                raise self.fault(f"invalid member {name!r}: one of its parent directories is a file")
         if files & manifest.directories.keys():
-            raise self.fault("refused: a name is both a file and a directory")
+            raise self.fault("invalid manifest: a name is both a file and a directory")
         return manifest
 
 
 def name_problem(name: str) -> str:
-    """Why a member's name cannot be taken; empty where it can. Nothing may lead out of where it is put."""
+    """Return why a member name is invalid, or "" if it is valid.
+
+    A name must not escape the target directory.
+    """
     parts = name.split("/")
     if not name or len(name.encode("utf-8", "replace")) > NAME_BYTES_MAX:
-        return f"a name of 1 to {NAME_BYTES_MAX} bytes is expected"
+        return f"expected a name of 1 to {NAME_BYTES_MAX} bytes"
     if any(part in {"", ".", ".."} for part in parts):
-        return "a path that stays below where it is put is expected"
+        return "expected a relative path that stays inside the target directory"
     if not name.isprintable() or "\\" in name:
-        return "a name of printable characters without backslashes is expected"
+        return "expected a name of printable characters without backslashes"
     return ""
 
 

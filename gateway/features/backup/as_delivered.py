@@ -1,7 +1,8 @@
-"""Factory reset: deletes configuration, users, keys and everything that was stored.
+"""Factory reset: deletes the configuration, users, keys and all stored data.
 
-The gateway deletes what its user may, and then writes a request for root. On an installed gateway a path unit
-sees the request and runs `finish_reset`. The request has no content, so it cannot direct root anywhere.
+The gateway deletes what its user has permission to, and then writes a request for root. On an installed
+gateway a systemd path unit sees the request and runs `finish_reset`. The request has no content, so it cannot
+direct root to any other path.
 """
 
 from __future__ import annotations
@@ -48,71 +49,75 @@ from gateway.features.backup.without_secrets import copies_of
 from gateway.pipeline.plan.kinds import kinds
 
 DELIVERED: Final = Path(__file__).with_name("as_delivered.yaml")
-FOR_ROOT: Final = f"{ASIDE}reset"  # suffix of what the gateway's user could rename but not delete
+FOR_ROOT: Final = f"{ASIDE}reset"  # suffix for files that the gateway's user could rename but not delete
 _STAYS: Final = frozenset({LOCK, CONTROL, CONSOLE, CONSOLE_FILES, STORE, RESTORE_REQUEST})
 _COPY_OF_YAML: Final = re.compile(r"(?i).*\.ya?ml[\W_].*")  # x.yaml.bak, x.yaml~, .x.yaml.swp, #x.yaml#
 
 
 def back_to_as_delivered(config: Path, state: Path) -> list[str]:
-    """Do the gateway's part of a factory reset. Return what it could not delete and has left to root.
+    """Do the gateway's part of a factory reset.
 
-    The configuration goes last, because it says where the journal is. Root's folder `credentials` stays.
-    Unrelated files in the configuration's directory stay too, except in that of the installed gateway.
+    Return an error for each path that it has left for root to delete.
+
+    The configuration is deleted last, because it specifies where the journal is. Root's `credentials` folder
+    is kept. So are unrelated files in the configuration directory, except on an installed gateway.
     """
-    home = real_path(config)
+    config_dir = real_path(config)
     with locked(state):
-        files = list(_files(home, state))
-        faults = _remove([*_stored(home, state), *files])
+        files = list(_files(config_dir, state))
+        errors = _remove([*_stored(config_dir, state), *files])
         for path in files:
-            _leave_to_root(path, home)
+            _leave_to_root(path, config_dir)
         for path in _entries(real_path(state), but=_STAYS):
             _leave_to_root(path, path.parent)
-        for folder in sorted({above for path in files for above in path.parents if home in above.parents})[
-            ::-1
-        ]:
+        for folder in sorted(
+            {above for path in files for above in path.parents if config_dir in above.parents}
+        )[::-1]:
             if folder.is_dir() and not any(folder.iterdir()):
-                faults += _remove([folder])
+                errors += _remove([folder])
         if not is_installed(state):
-            faults += _remove([*_entries(state / CONSOLE_FILES), *_copies_of(home)])
-        _replace(home / MAIN_FILE, DELIVERED.read_bytes(), 0o644)
-        if is_installed(state) or faults:
+            errors += _remove([*_entries(state / CONSOLE_FILES), *_copies_of(config_dir)])
+        _replace(config_dir / MAIN_FILE, DELIVERED.read_bytes(), 0o644)
+        if is_installed(state) or errors:
             _replace(state / RESET_REQUEST, b"", 0o640)
-    return faults
+    return errors
 
 
 def finish_reset(config: Path, state: Path) -> list[str] | None:
-    """Do root's part of a factory reset. Return what could not be deleted; None if none was requested."""
+    """Do root's part of a factory reset. Return the deletion errors, or None if no reset was requested."""
     request = state / RESET_REQUEST
     if not os.path.lexists(request):
         return None
     try:
-        home = real_path(config)
-        paths = [*_copies_of(home), *home.glob(f"*{FOR_ROOT}*"), *state.glob(f"*{FOR_ROOT}*")]
-        if is_installed(state):  # elsewhere these are inside the state
+        config_dir = real_path(config)
+        paths = [*_copies_of(config_dir), *config_dir.glob(f"*{FOR_ROOT}*"), *state.glob(f"*{FOR_ROOT}*")]
+        if is_installed(state):  # otherwise these are inside the state directory
             paths += [*_entries(real_path(console_home(state))), *_entries(real_path(storage_home(state)))]
     except OSError as error:  # the request stays, so that the command can be repeated
         return [f"{error.filename}: {error.strerror}"]
-    faults = _remove(paths)
+    errors = _remove(paths)
     if is_installed(state):
-        faults += _reset_features(state)
-    os.sync()  # after a power cut, nothing may return once the request is gone
-    return faults + _remove([request])
+        errors += _reset_features(state)
+    os.sync()  # deleted files must not reappear after a power cut once the request is gone
+    return errors + _remove([request])
 
 
 def _reset_features(state: Path) -> list[str]:
-    """Delete what features keep outside the state. Return what could not be deleted."""
-    found = features()
-    faults = [f"{reason}: its files outside {state}, if any, remain" for reason in found.unusable.values()]
-    for feature in found.usable:
+    """Delete the files that features keep outside the state directory. Return the errors."""
+    installed = features()
+    errors = [
+        f"{reason}: its files outside {state}, if any, remain" for reason in installed.unusable.values()
+    ]
+    for feature in installed.usable:
         reference = feature.declared.files.reset
         try:
             for path in feature.load(reference)(state) if reference else ():
-                faults += _remove([path])
+                errors += _remove([path])
         except (GatewayError, OSError) as error:
-            faults.append(str(error))
+            errors.append(str(error))
         except Exception as error:  # noqa: BLE001 - reported; the other features are still reset
-            faults.append(f"feature {feature.name} fails: {type(error).__name__}: {error}")
-    return faults
+            errors.append(f"feature {feature.name} failed: {type(error).__name__}: {error}")
+    return errors
 
 
 def _replace(path: Path, data: bytes, mode: int) -> None:
@@ -124,20 +129,23 @@ def _replace(path: Path, data: bytes, mode: int) -> None:
 
 
 def _remove(paths: Iterable[Path]) -> list[str]:
-    faults = []
+    errors = []
     for path in paths:
         try:
             remove_tree(path)
         except OSError as error:
-            faults.append(f"{path}: {error.strerror or error}")
-    return faults
+            errors.append(f"{path}: {error.strerror or error}")
+    return errors
 
 
-def _leave_to_root(path: Path, home: Path) -> None:
-    """Rename the entry of `home` that contains a path that could not be deleted, so that nothing uses it."""
+def _leave_to_root(path: Path, config_dir: Path) -> None:
+    """Rename the entry of `config_dir` that contains an undeletable path, so that nothing uses it until root
+    deletes it.
+    """
     if os.path.lexists(path):
-        entry = home / path.relative_to(home).parts[0]
-        with contextlib.suppress(OSError), pinned(entry) as alias:  # the failed deletion is reported already
+        entry = config_dir / path.relative_to(config_dir).parts[0]
+        # the failed deletion has already been reported
+        with contextlib.suppress(OSError), pinned(entry) as alias:
             alias.rename(alias.with_name(f".{entry.name}{FOR_ROOT}"))
 
 
@@ -152,39 +160,45 @@ def _copies_of(path: Path) -> list[Path]:
     return [other for other in path.parent.glob("*") if other.name.startswith(prefixes)]
 
 
-def _stored(home: Path, state: Path) -> Iterator[Path]:
+def _stored(config_dir: Path, state: Path) -> Iterator[Path]:
     yield from _entries(real_path(state), but=_STAYS)
     try:
-        directory = read_inventory(home, kinds(state=state)).journal_directory
-    except ConfigError:  # a journal elsewhere is unknown then
+        directory = read_inventory(config_dir, kinds(state=state)).journal_directory
+    except ConfigError:  # the location of an external journal is then unknown
         return
     if directory is not None:
         journal = journal_home(state, directory) / JOURNAL
         yield from (journal, *_copies_of(journal))
 
 
-def _files(home: Path, state: Path) -> Iterator[Path]:
-    """Yield the configuration: YAML files, the files that they name, keys, and earlier versions of all."""
-    if home == INSTALLED_CONFIG:
-        yield from _entries(home, but=frozenset({CREDENTIALS}))
+def _files(config_dir: Path, state: Path) -> Iterator[Path]:
+    """Yield the configuration's files: YAML files, the files that they refer to, keys, and earlier versions
+    of all.
+    """
+    if config_dir == INSTALLED_CONFIG:
+        yield from _entries(config_dir, but=frozenset({CREDENTIALS}))
         return
-    yield from _leftovers(home, home, state.resolve())
-    yield from yaml_files(home, state)
+    yield from _leftovers(config_dir, config_dir, state.resolve())
+    yield from yaml_files(config_dir, state)
     try:
-        named = [file.path for file in read_inventory(home, kinds(state=state)).named]
+        named = [file.path for file in read_inventory(config_dir, kinds(state=state)).named]
     except ConfigError:
-        named = secret_files(readable_files(home, state))
+        named = secret_files(readable_files(config_dir, state))
     for path in map(Path.resolve, named):
-        if path.is_relative_to(home) and path.is_file() and home / CREDENTIALS not in path.parents:
+        if (
+            path.is_relative_to(config_dir)
+            and path.is_file()
+            and config_dir / CREDENTIALS not in path.parents
+        ):
             yield from (path, *copies_of(path))
 
 
-def _leftovers(directory: Path, home: Path, state: Path) -> Iterator[Path]:
-    """Yield keys that nothing names any more, and what updates, restores and editors have left."""
+def _leftovers(directory: Path, config_dir: Path, state: Path) -> Iterator[Path]:
+    """Yield unreferenced keys, and files left behind by updates, restores and editors."""
     for path in _entries(directory):
         is_copy = any(mark in path.name for mark in (BY_HAND, ASIDE, STAGED))
         is_copy = is_copy or (_COPY_OF_YAML.fullmatch(path.name) is not None and not path.is_dir())
-        if is_copy or path in {home / FLEET_DIRECTORY, home / "outside"} or is_key_file(path):
+        if is_copy or path in {config_dir / FLEET_DIRECTORY, config_dir / "outside"} or is_key_file(path):
             yield path
-        elif path not in {home / CREDENTIALS, state} and not path.name.startswith("."):
-            yield from _leftovers(path, home, state) if os.access(path, os.R_OK) else ()
+        elif path not in {config_dir / CREDENTIALS, state} and not path.name.startswith("."):
+            yield from _leftovers(path, config_dir, state) if os.access(path, os.R_OK) else ()

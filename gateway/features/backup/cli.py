@@ -1,4 +1,4 @@
-"""`gateway backup` and `gateway restore`."""
+"""The `gateway backup` and `gateway restore` commands."""
 
 from __future__ import annotations
 
@@ -32,33 +32,38 @@ _PASSPHRASE_FILE: Final = click.option(
     "--passphrase-file",
     type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
-    help="Passphrase of an encrypted backup, as a line of text. Default: it is asked for.",
+    help="File that contains the passphrase of an encrypted backup, on one line. Default: prompt for it.",
 )
-NICE: Final = 10  # the gateway's work goes first
+NICE: Final = 10  # lower priority than the running gateway
 PASSPHRASE_CHARACTERS_MIN: Final = 8
-PERSONAL: Final = "documents and patients"
+PERSONAL: Final = "documents and patient data"
 
 
-@click.command(short_help="Copy configuration, journal and audit into one file.")
+@click.command(short_help="Back up the configuration, journal and audit log.")
 @click.argument("file", type=click.Path(path_type=Path))
 @config_option
 @_STATE_OPTION
-@click.option("--with-secrets", is_flag=True, help="Copy password and key files too.")
-@click.option("--with-objects", is_flag=True, help="Copy the content of objects in the site's store too.")
-@click.option("--encrypt", is_flag=True, help="Encrypt it. The passphrase is asked for.")
+@click.option("--with-secrets", is_flag=True, help="Include password and key files.")
+@click.option("--with-objects", is_flag=True, help="Include the content of the objects in the site's store.")
+@click.option("--encrypt", is_flag=True, help="Encrypt the backup. Prompts for the passphrase.")
 @_PASSPHRASE_FILE
-@click.option("--list", "is_list", is_flag=True, help="Write nothing: verify FILE and list its contents.")
+@click.option(
+    "--list", "is_list", is_flag=True, help="Verify FILE and list its contents instead of creating a backup."
+)
 def backup(
     file: Path,
     config: Path | None,
     state: Path | None,
-    with_secrets: bool,  # noqa: FBT001 - click hands flags over as they are
+    with_secrets: bool,  # noqa: FBT001 - click passes flags positionally
     with_objects: bool,  # noqa: FBT001
     encrypt: bool,  # noqa: FBT001
     passphrase_file: Path | None,
     is_list: bool,  # noqa: FBT001
 ) -> None:
-    """Copy configuration, journal and audit into FILE. The gateway can keep running."""
+    """Back up the configuration, journal and audit log.
+
+    They are written to FILE. The gateway can keep running.
+    """
     if is_list:
         list_backup(file, passphrase_file=passphrase_file)
     else:
@@ -78,10 +83,10 @@ def backup(
 @config_option
 @_STATE_OPTION
 @_PASSPHRASE_FILE
-@click.option("--force", is_flag=True, help="Replace existing files, which are kept under other names.")
+@click.option("--force", is_flag=True, help="Replace existing files. The old files are renamed and kept.")
 @click.option("--finish", "is_finish", is_flag=True, help="Only finish an interrupted restore.")
 @click.option("--no-check", is_flag=True, help="Restore even if the gateway will not start.")
-@click.option("--finish-reset", is_flag=True, help="Only finish a factory reset, where that needs root.")
+@click.option("--finish-reset", is_flag=True, help="Only finish the part of a factory reset that needs root.")
 def restore_command(
     file: Path | None,
     config: Path | None,
@@ -92,7 +97,7 @@ def restore_command(
     no_check: bool,  # noqa: FBT001
     finish_reset: bool,  # noqa: FBT001
 ) -> None:
-    """Restore configuration and state from the backup FILE. The gateway must be stopped."""
+    """Restore the configuration and state from FILE. The gateway must be stopped."""
     if finish_reset:
         finish_factory_reset(config=config, state=state)
         return
@@ -117,17 +122,20 @@ def back_up(
     with_objects: bool = False,
     passphrase_file: Path | None = None,
 ) -> None:
-    """Make one and say what is in it. `encrypt`: the passphrase is asked for, if no file has it."""
+    """Create a backup and print a summary.
+
+    With `encrypt`, prompt for the passphrase unless a file provides it.
+    """
     from gateway.features.backup.save import save
     from gateway.pipeline.status.own_version import own_version
 
     passphrase = _new_passphrase(file, passphrase_file) if encrypt or passphrase_file else ""
     os.nice(NICE)
-    where = configuration(config)
+    config_path = configuration(config)
     saved = save(
         file,
-        config=where,
-        state=state or usual_state(where),
+        config=config_path,
+        state=state or usual_state(config_path),
         with_secrets=with_secrets,
         version=own_version(),
         passphrase=passphrase,
@@ -139,16 +147,16 @@ def back_up(
         f"{figures.size(saved.raw_bytes)} in {figures.size(saved.size)}"
     )
     if passphrase:
-        echo("it is encrypted: without its passphrase nobody can restore it")
+        echo("the backup is encrypted: it cannot be restored without its passphrase")
     elif with_secrets:
-        echo("it holds secrets: keep it as you keep them")
+        echo("the backup contains secrets: store it securely")
     _say_secrets(saved.head)
     if saved.head.has_console is not False and not saved.has_console_certificate:
-        echo("the console's certificate and authority are not in it: they need --with-secrets, as root")
+        echo("the console's certificate and authority are not included: run as root with --with-secrets")
     if with_objects:
         echo(f"objects of the storage platform: {figures.size(saved.objects.size)}")
     if saved.objects.damaged:
-        echo(f"warning: {saved.objects.damaged} damaged chunks of objects are not in {file}", err=True)
+        echo(f"warning: {saved.objects.damaged} damaged object chunks are not in {file}", err=True)
     if saved.head.objects_left_out:
         echo(f"warning: {_objects(saved.head)} are not in {file}: use --with-objects", err=True)
     if saved.head.personal:
@@ -162,40 +170,40 @@ def back_up(
 def _new_passphrase(file: Path, passphrase_file: Path | None) -> str:
     from gateway.features.backup.archive import BackupError
 
-    found = read_passphrase(passphrase_file) if passphrase_file else ask_passphrase(file, is_new=True)
-    if len(found) < PASSPHRASE_CHARACTERS_MIN:
+    passphrase = read_passphrase(passphrase_file) if passphrase_file else ask_passphrase(file, is_new=True)
+    if len(passphrase) < PASSPHRASE_CHARACTERS_MIN:
         raise BackupError(
-            f"found a passphrase of {len(found)} characters, expected {PASSPHRASE_CHARACTERS_MIN} at least:"
-            " no backup was made"
+            f"found a passphrase of {len(passphrase)} characters, expected at "
+            f"least {PASSPHRASE_CHARACTERS_MIN}: no backup was made"
         )
-    return found
+    return passphrase
 
 
 def _passphrase(file: Path, passphrase_file: Path | None) -> str:
-    """Of a backup that is there; empty where it needs none."""
+    """Read or prompt for the passphrase of an existing backup. Return "" if it is not encrypted."""
     from gateway.features.backup.encryption import is_encrypted
 
     try:
         if not is_encrypted(file):
             return ""
-    except OSError:  # said by who reads it
+    except OSError:  # reported when the backup is read
         return ""
     return read_passphrase(passphrase_file) if passphrase_file else ask_passphrase(file)
 
 
 def list_backup(file: Path, *, passphrase_file: Path | None = None) -> None:
-    """What is in one, after all of it was read and found sound."""
+    """Verify a whole backup and print its contents."""
     from gateway.features.backup.restore import verify
 
     read = verify(file, passphrase=_passphrase(file, passphrase_file))
     assert read.manifest is not None
     head = read.head
     echo(f"gateway  {head.gateway or '-'}")
-    echo(f"made     {_time(head.created_ns)} by version {head.version}")
+    echo(f"created  {_time(head.created_ns)} by version {head.version}")
     echo(f"epoch    {head.epoch}")
     echo(f"journal  {head.journal_directory or 'in the state directory'}")
     items = read.manifest.files
-    echo(f"files    {len(items)}, {figures.size(sum(item.size for item in items))}, all sound\n")
+    echo(f"files    {len(items)}, {figures.size(sum(item.size for item in items))}, all verified\n")
     for item in items:
         echo(f"{item.size:>12,}  {item.mode:03o}  {item.name}")
     _say_secrets(head)
@@ -212,23 +220,25 @@ def put_back(
     is_checked: bool = True,
     passphrase_file: Path | None = None,
 ) -> None:
-    """Restore, or finish one that was stopped."""
+    """Restore a backup, or finish an interrupted restore, and print the result."""
     from gateway.features.backup.archive import BackupError
     from gateway.features.backup.restore import CannotStart, Check, restore
     from gateway.features.backup.swap import finish_if_begun
 
-    where = configuration(config)
-    to_state = state or usual_state(where)
+    config_path = configuration(config)
+    to_state = state or usual_state(config_path)
     if is_finish:
         intent = finish_if_begun(to_state)
         echo("nothing to finish" if intent is None else f"the restore of {intent.backup} is finished")
         return
     if file is None:
-        raise BackupError("which backup? gateway restore FILE")
+        raise BackupError("no backup file given: use gateway restore FILE")
     passphrase = _passphrase(file, passphrase_file)
     check = Check.REPAIRABLE if is_checked else Check.NONE
     try:
-        done = restore(file, config=where, state=to_state, force=force, passphrase=passphrase, check=check)
+        done = restore(
+            file, config=config_path, state=to_state, force=force, passphrase=passphrase, check=check
+        )
     except CannotStart as error:
         raise CannotStart(
             f"{error}\nTo restore it anyway and correct it afterwards, add --no-check."
@@ -241,22 +251,25 @@ def finish_factory_reset(*, config: Path | None, state: Path | None) -> None:
     from gateway.features.backup.archive import BackupError
     from gateway.features.backup.as_delivered import finish_reset
 
-    where = configuration(config)
-    faults = finish_reset(where, state or usual_state(where))
-    if faults:
-        raise BackupError("\n  ".join(["the factory reset could not delete:", *faults]))
-    echo("nothing to finish" if faults is None else "the factory reset is finished")
+    config_path = configuration(config)
+    errors = finish_reset(config_path, state or usual_state(config_path))
+    if errors:
+        raise BackupError("\n  ".join(["the factory reset could not delete:", *errors]))
+    echo("nothing to finish" if errors is None else "the factory reset is finished")
 
 
 def _say_restored(done: Restored) -> None:
     _say_list(
-        f"{done.head.gateway or 'a gateway'}, as of {_time(done.head.created_ns)}, is back:", done.places
+        f"restored {done.head.gateway or 'a gateway'} as of {_time(done.head.created_ns)}:", done.places
     )
-    _say_list("what was there before, until you remove it:", done.aside)
-    _say_list("secrets of this machine that the backup does not contain, and that stay:", done.kept)
-    echo(f"the next run's epoch is {done.epoch}, above every one used before")
+    _say_list("previous files, kept until you remove them:", done.aside)
+    _say_list("secrets of this machine that are not in the backup and were kept:", done.kept)
+    echo(f"the next run's epoch is {done.epoch}, higher than any used before")
     for member, path in done.head.outside.items():
-        echo(f"{path} stood outside of the configuration: it is in {member} there, put it back yourself")
+        echo(
+            f"{path} was outside the configuration directory: it is now in {member} there; move it back "
+            "manually"
+        )
     if done.has_console_certificate:
         echo("restart the console, so that it uses the restored certificate")
     _say_data_left_out(done.head)
@@ -273,13 +286,13 @@ def _say_list(title: str, lines: Sequence[str], *, err: bool = False) -> None:
 
 def _say_data_left_out(head: Head) -> None:
     if head.personal:
-        echo(f"{PERSONAL} are not in it, because it was not encrypted")
+        echo(f"{PERSONAL} are not included, because the backup was not encrypted")
     if head.objects_left_out:
-        echo(f"{_objects(head)} are not in it: it was made without --with-objects")
+        echo(f"{_objects(head)} are not included: the backup was made without --with-objects")
 
 
 def _objects(head: Head) -> str:
-    """How much of them is missing; nobody but root may know."""
+    """Describe the omitted objects, with their size if it is known. Determining the size can require root."""
     size = "" if head.objects_left_out < 0 else f" ({figures.size(head.objects_left_out)})"
     return f"objects of the storage platform{size}"
 
@@ -289,7 +302,7 @@ def _say_secrets(head: Head) -> None:
 
     files = [f"{path} ({key})" for path, key in head.secrets.items()]
     inline = [f"{name.removeprefix('config/')}: {key}" for name, keys in head.inline.items() for key in keys]
-    _say_list("secrets that are not in it:", [*files, *inline])
+    _say_list("secrets that are not included:", [*files, *inline])
     if lacks_fleet(head):
         echo("warning: this backup cannot restore the fleet on another machine: use --with-secrets")
 

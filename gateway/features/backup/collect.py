@@ -1,8 +1,8 @@
-"""What goes into a backup: files opened at one moment, each as long as it is then.
+"""Selects and opens the files for a backup. Each is copied up to the size that it had when it was opened.
 
-Logs only grow at their end and start with what their readers need, so a log's files opened in order are a
-valid state of it, however much is written or deleted meanwhile; at worst its last record is torn. SQLite
-writes anywhere in its file, so that a copy of one moment stands for a database.
+Logs are append-only and start with what their readers need, so a log's files, opened in order, are a valid
+snapshot however much is written or deleted meanwhile. At worst the last record is truncated. SQLite writes
+anywhere in its file, so a database is replaced by a consistent copy.
 """
 
 from __future__ import annotations
@@ -51,24 +51,28 @@ from gateway.features.backup.without_secrets import (
 )
 
 DATABASE: Final = b"SQLite format 3\0"
-BESIDE_DATABASES: Final = ("-wal", "-shm")  # what they say is in the copy
-ATTEMPTS_MAX: Final = 100  # to open all files of a directory before one of them is gone
+BESIDE_DATABASES: Final = ("-wal", "-shm")  # skipped, because the database copy includes their content
+ATTEMPTS_MAX: Final = 100  # attempts to open all files of a directory without one of them disappearing
 _STORE: Final = ("state/cluster", "state/cluster-files")
-_FLEET_IN_STORE: Final = "state/fleet-server/in-cluster"  # the store has the key of the fleet's authority
+# marks that the cluster store holds the key of the fleet's authority
+_FLEET_IN_STORE: Final = "state/fleet-server/in-cluster"
 _MAPS: Final = (f"config/{OWN_DIRECTORY}", f"config/{FLEET_DIRECTORY}")
 
 
 class OpenFile(msgspec.Struct, frozen=True, kw_only=True):
-    """One file as it was when it was opened."""
+    """An open file to back up, with the size and mode that it had when it was opened."""
 
-    name: str  # in the backup
+    name: str  # member name in the backup
     descriptor: int
     size: int
     mode: int
     owner: str = ""
 
     def chunks(self) -> Iterator[bytes]:
-        """Exactly `size` bytes; zeros for what was cut off meanwhile, which nobody had been promised."""
+        """Yield exactly `size` bytes.
+
+        Data truncated since the file was opened was never committed and becomes zeros.
+        """
         offset = 0
         while offset < self.size:
             chunk = os.pread(self.descriptor, min(CHUNK_BYTES, self.size - offset), offset)
@@ -79,26 +83,28 @@ class OpenFile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Collected:
-    """Opened files, directories with their permissions, and what was left out."""
+    """The contents of a backup: open files, directories with their permissions, and lists of what was
+    omitted.
+    """
 
     def __init__(self, reads: RootReads | None = None) -> None:
         self.reads: Final = reads or RootReads(Path("/"))
         self.files: list[OpenFile] = []
         self.directories: dict[str, int] = {}
         self.outside: dict[str, str] = {}  # member → path
-        self.secrets: dict[str, str] = {}  # left out: path → where it is named
+        self.secrets: dict[str, str] = {}  # omitted secrets: path → where it is referenced
         self.inline: dict[str, tuple[str, ...]] = {}  # member → keys whose secrets became placeholders
-        self.personal: tuple[str, ...] = ()  # left out: directories and files with patients' data
+        self.personal: tuple[str, ...] = ()  # omitted directories and files with patient data
 
     def close(self) -> None:
-        """Give every file back."""
+        """Close all the files."""
         for file in self.files:
             os.close(file.descriptor)
         self.files.clear()
 
 
 def allow_many_files() -> None:
-    """A journal of many segments needs as many descriptors as it has: as many as we may have."""
+    """Raise the open file limit to the hard limit, because each journal segment needs a descriptor."""
     _soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
@@ -111,41 +117,42 @@ def collect_config(
     with_secrets: bool,
     leave_out: Callable[[Path], bool],
 ) -> None:
-    """The whole configuration directory, and what the configuration reads outside of it.
+    """Collect the whole configuration directory, and the files outside it that the configuration reads.
 
-    `leave_out(path)`: what lies in it and is none of it, such as the state. Raises `BackupError`, `OSError`.
+    `leave_out(path)` selects entries that are not configuration, such as the state directory. Raises
+    `BackupError` and `OSError`.
     """
-    wanted: dict[str, Path] = {}
+    paths: dict[str, Path] = {}
     if config.is_dir():
         for path in _below(config, leave_out, into, "config"):
-            wanted[f"config/{path.relative_to(config)}"] = path
+            paths[f"config/{path.relative_to(config)}"] = path
     directory = config if config.is_dir() else config.parent
-    inside = {_identity(path) for path in wanted.values()}
+    inside = {_identity(path) for path in paths.values()}
     for path in (*inventory.files, *(file.path for file in inventory.named)):
         if _identity(path) in inside or not path.is_file():
             continue
         inside.add(_identity(path))
         absolute = Path(os.path.normpath(path.absolute()))
         if absolute.is_relative_to(directory.absolute()):
-            wanted[f"config/{absolute.relative_to(directory.absolute())}"] = path
+            paths[f"config/{absolute.relative_to(directory.absolute())}"] = path
         else:
-            wanted[f"outside/{str(absolute).lstrip('/')}"] = path
-    _open_config(into, wanted, inventory, with_secrets=with_secrets)
+            paths[f"outside/{str(absolute).lstrip('/')}"] = path
+    _open_config(into, paths, inventory, with_secrets=with_secrets)
 
 
 def _open_config(
-    into: Collected, wanted: dict[str, Path], inventory: Inventory, *, with_secrets: bool
+    into: Collected, paths: dict[str, Path], inventory: Inventory, *, with_secrets: bool
 ) -> None:
-    """Open the files of `wanted`, which are paths by member name, or note them as secrets."""
+    """Open the files in `paths`, which maps member names to paths, or record them as omitted secrets."""
     secrets = {_identity(file.path): file.key for file in inventory.named if file.is_secret}
     for copy in [copy for named in inventory.named if named.is_secret for copy in copies_of(named.path)]:
         secrets.setdefault(_identity(copy), "is a copy of a secret")
-    for name, path in wanted.items():  # also the targets of links in that folder
+    for name, path in paths.items():  # also the targets of links in that folder
         if name.startswith(f"config/{CREDENTIALS}/"):
             secrets.setdefault(_identity(path), "is a credential")
     maps = set(map(_identity, inventory.maps))
-    own = set(map(_identity, inventory.files)) - maps
-    for name, path in wanted.items():
+    config_files = set(map(_identity, inventory.files)) - maps
+    for name, path in paths.items():
         reason = "" if with_secrets else secrets.get(_identity(path), "")
         if not reason:  # a declared secret is not opened: it may be readable only by root
             reason = _add_config_file(into, name, path, with_secrets=with_secrets)
@@ -155,16 +162,17 @@ def _open_config(
         if name.startswith("outside/"):
             into.outside[name] = str(path)
         is_map = _identity(path) in maps or _is_in(name, _MAPS)
-        if not with_secrets and (_identity(path) in own or (is_yaml_name(name) and not is_map)):
+        if not with_secrets and (_identity(path) in config_files or (is_yaml_name(name) and not is_map)):
             file = into.files[-1]
             data, keys = leave_out_inline(b"".join(file.chunks()), inventory.kinds)
-            into.files[-1] = _with_content(file, data)  # what was searched, even if the file changes now
+            # store the content that was searched, even if the file changes now
+            into.files[-1] = _with_content(file, data)
             if keys:
                 into.inline[name] = keys
 
 
 def _add_config_file(into: Collected, name: str, path: Path, *, with_secrets: bool) -> str:
-    """Add a file to `into`, or return why it is left out."""
+    """Add a file to `into` and return "", or return the reason for omitting it."""
     try:
         file = _open(name, path, has_owner=True, reads=into.reads)
     except BackupError:
@@ -185,9 +193,12 @@ def collect_state(
     with_secrets: bool,
     leave_out: Callable[[Path], bool],
 ) -> None:
-    """Everything in the state directory and in the journal's, opened now. Raises `BackupError`, `OSError`."""
+    """Open every file in the state directory and the journal directory.
+
+    Raises `BackupError` and `OSError`.
+    """
     journal = journal_home(state, inventory.journal_directory) / JOURNAL
-    found = len(into.files)
+    initial_count = len(into.files)
     if journal.is_dir():
         _collect_tree(into, journal, JOURNAL)
     journal_files = len(into.files)
@@ -201,17 +212,17 @@ def collect_state(
                     _collect_tree(into, path, f"state/{entry}")
                 elif path.is_file():
                     into.files.append(_open(f"state/{entry}", path, has_owner=False, reads=into.reads))
-    if len(into.files) == found:
-        where = str(state) if journal.parent == state else f"{state} and {journal}"
-        raise BackupError(f"no state in {where}: say where it is with --state")
+    if len(into.files) == initial_count:
+        location = str(state) if journal.parent == state else f"{state} and {journal}"
+        raise BackupError(f"no gateway state found in {location}: specify the directory with --state")
     if not with_secrets:
         _leave_out_secrets(into, journal_files, inventory.kinds)
 
 
-def _leave_out_secrets(into: Collected, begin: int, kinds: Kinds) -> None:
-    """Close the secret files of the state. The files before `begin` are the journal's."""
+def _leave_out_secrets(into: Collected, start: int, kinds: Kinds) -> None:
+    """Remove and close the state's secret files. The files before index `start` belong to the journal."""
     declared = declared_secrets(kinds.secret_files())
-    files, kept = into.files[begin:], []
+    files, retained = into.files[start:], []
     # A cluster's log and snapshots are valid only together, and a key can be anywhere in them.
     store = [file for file in files if _is_in(file.name, _STORE)]
     keeps_fleet = any(file.name == _FLEET_IN_STORE for file in files) and bool(store)
@@ -231,8 +242,8 @@ def _leave_out_secrets(into: Collected, begin: int, kinds: Kinds) -> None:
         if is_secret:
             os.close(file.descriptor)
         else:
-            kept.append(file)
-    into.files[begin:] = kept
+            retained.append(file)
+    into.files[start:] = retained
     for name in list(into.directories) if is_store_secret else ():
         if _is_in(name, _STORE):
             del into.directories[name]
@@ -240,7 +251,7 @@ def _leave_out_secrets(into: Collected, begin: int, kinds: Kinds) -> None:
 
 
 def _redact(into: Collected, kinds: Kinds) -> None:
-    """Let features remove the secrets from their files. A file for which that fails is left out."""
+    """Let features remove the secrets from their files. A file for which that fails is omitted."""
     redactors = {
         f"state/{name}": (feature, reference)
         for feature in features().usable
@@ -255,7 +266,7 @@ def _redact(into: Collected, kinds: Kinds) -> None:
             into.secrets[file.name] = "is damaged, so it cannot be searched for secrets"
         except Exception as error:  # noqa: BLE001 - listed in the backup; the text could quote a secret
             into.secrets[file.name] = (
-                f"cannot be searched for secrets: feature {feature.name} fails with {type(error).__name__}"
+                f"cannot be searched for secrets: feature {feature.name} failed with {type(error).__name__}"
             )
         else:
             into.files[into.files.index(file)] = _with_content(file, data)
@@ -265,7 +276,7 @@ def _redact(into: Collected, kinds: Kinds) -> None:
 
 
 def _with_content(file: OpenFile, data: bytes) -> OpenFile:
-    """Return `file` with other content, which is in memory. Closes its descriptor."""
+    """Return a copy of `file` that is backed by `data` in memory. Closes the original descriptor."""
     with open(os.memfd_create("backup"), "wb") as memory:
         memory.write(data)
         descriptor = os.dup(memory.fileno())
@@ -274,52 +285,54 @@ def _with_content(file: OpenFile, data: bytes) -> OpenFile:
 
 
 def leave_out_personal(into: Collected, drivers: Iterable[str]) -> None:
-    """Documents and what tells of patients: only an encrypted backup may have them.
+    """Remove documents and patient data, which only an encrypted backup may contain.
 
-    `drivers`: those of documents. What such a driver keeps in the state is in a folder of its name.
+    `drivers` names the document drivers. Each keeps its state in a folder with its name.
     """
     folders = [f"{JOURNAL}/{DOCUMENTS}", f"state/{PATIENTS}", *(f"state/{name}" for name in drivers)]
     if any(_is_in(file.name, [f"state/{PATIENTS}"]) for file in into.files):
-        folders.append("state/refused")  # the payloads of refused messages can name patients
-    found: dict[str, None] = {}
+        folders.append("state/refused")  # the payloads of rejected messages can name patients
+    omitted: dict[str, None] = {}
     for file in list(into.files):
-        place = next((one for one in folders if _is_in(file.name, [one])), None)
-        if place is not None and not file.name.endswith(KEY_SUFFIXES):
-            found[place] = None
+        matched = next((folder for folder in folders if _is_in(file.name, [folder])), None)
+        if matched is not None and not file.name.endswith(KEY_SUFFIXES):
+            omitted[matched] = None
             os.close(file.descriptor)
             into.files.remove(file)
-    into.personal = tuple(found)
+    into.personal = tuple(omitted)
     left = {str(parent) for file in into.files for parent in Path(file.name).parents}
-    for name in [one for one in into.directories if one not in left and _is_in(one, found)]:
+    for name in [
+        directory for directory in into.directories if directory not in left and _is_in(directory, omitted)
+    ]:
         del into.directories[name]
 
 
 def _is_in(name: str, folders: Iterable[str]) -> bool:
-    return any(name == one or name.startswith(f"{one}/") for one in folders)
+    return any(name == folder or name.startswith(f"{folder}/") for folder in folders)
 
 
 def _collect_tree(into: Collected, directory: Path, name: str) -> None:
-    """Names first, sorted, so that the files of a log are opened in its order."""
+    """Collect a directory tree. Names are sorted, so that the files of a log are opened in order."""
     into.directories[name] = stat.S_IMODE(directory.stat().st_mode) & 0o777
     for path in _open_all(into, directory, name):
         _collect_tree(into, path, f"{name}/{path.name}")
 
 
 def _open_all(into: Collected, directory: Path, name: str) -> list[Path]:
-    """The files in a directory, all of those that were there at one moment; its directories are returned.
+    """Open a consistent set of the files in a directory, and return its subdirectories.
 
-    What is gone before it is opened was deleted because nobody wants it any more, or because another file
-    stands for it now: then the names are read again.
+    A file that disappears before it is opened was either obsolete or replaced by another, so the directory is
+    then listed again.
     """
     for _ in range(ATTEMPTS_MAX):
         opened: list[OpenFile] = []
-        below: list[Path] = []
+        subdirectories: list[Path] = []
         try:
             for path in into.reads.entries(directory):
                 if not is_ours(path.name) or path.is_socket():
                     continue
                 if path.is_dir():
-                    below.append(path)
+                    subdirectories.append(path)
                 elif not path.name.endswith(BESIDE_DATABASES):
                     opened.append(_open(f"{name}/{path.name}", path, has_owner=False, reads=into.reads))
         except FileNotFoundError:
@@ -327,22 +340,23 @@ def _open_all(into: Collected, directory: Path, name: str) -> list[Path]:
                 os.close(file.descriptor)
             continue
         into.files += opened
-        return below
-    raise BackupError(f"{directory}: its files come and go faster than they can be opened: try again")
+        return subdirectories
+    raise BackupError(f"{directory}: files are changing faster than they can be opened: try again")
 
 
 def _open(name: str, path: Path, *, has_owner: bool, reads: RootReads) -> OpenFile:
     try:
         descriptor = reads.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK, with_credentials=True)
     except FileNotFoundError:
-        raise  # for who knows what that means
+        raise  # the caller decides how to handle a missing file
     except OSError as error:
-        raise BackupError(f"{path}: cannot be read: {error.strerror or error}") from error
+        raise BackupError(f"cannot read {path}: {error.strerror or error}") from error
     status = os.fstat(descriptor)
     if not stat.S_ISREG(status.st_mode):
         os.close(descriptor)
-        raise BackupError(f"{path}: found no regular file, expected only files and directories there")
-    if not has_owner and os.pread(descriptor, len(DATABASE), 0) == DATABASE:  # one of the state
+        raise BackupError(f"{path}: found a special file, expected only regular files and directories")
+    # a database in the state directory
+    if not has_owner and os.pread(descriptor, len(DATABASE), 0) == DATABASE:
         os.close(descriptor)
         with reads.user.acting() if status.st_uid else nullcontext():  # SQLite opens it again, by name
             copy = _copy_of_database(path)
@@ -374,31 +388,31 @@ def _copy_of_database(path: Path) -> int | None:
 def _owner(status: os.stat_result) -> str:
     try:
         return f"{pwd.getpwuid(status.st_uid).pw_name}:{getgrgid(status.st_gid).gr_name}"
-    except KeyError:  # a number without a name means nothing elsewhere
+    except KeyError:  # a numeric ID without a name is meaningless on another machine
         return ""
 
 
 def _below(directory: Path, leave_out: Callable[[Path], bool], into: Collected, name: str) -> Iterator[Path]:
-    """Every file below, links followed, each directory once.
+    """Yield every file below a directory, following links and visiting each directory once.
 
-    The folder with credentials is root's: a backup that the service itself makes says that it has none.
+    The credentials folder belongs to root, so a backup made by the service itself lists it as omitted.
     """
     seen: set[tuple[int, int]] = set()
-    ways = [(directory, name)]
-    while ways:
-        here, member = ways.pop()
-        status = here.stat()
+    pending = [(directory, name)]
+    while pending:
+        current, member = pending.pop()
+        status = current.stat()
         if (status.st_dev, status.st_ino) in seen:
             continue
         seen.add((status.st_dev, status.st_ino))
         try:
-            entries = into.reads.entries(here)
+            entries = into.reads.entries(current)
         except PermissionError:
-            is_denied = here in into.reads.denied
-            if here.name != CREDENTIALS and not is_denied:
+            is_denied = current in into.reads.denied
+            if current.name != CREDENTIALS and not is_denied:
                 raise
             into.secrets[f"{member.removeprefix('config/')}/"] = (
-                DENIED if is_denied else "only root may read it"
+                DENIED if is_denied else "readable only by root"
             )
             continue
         into.directories[member] = stat.S_IMODE(status.st_mode) & 0o777
@@ -407,7 +421,7 @@ def _below(directory: Path, leave_out: Callable[[Path], bool], into: Collected, 
             if entry in VERSION_CONTROL or leave_out(path):
                 continue
             if path.is_dir():
-                ways.append((path, f"{member}/{entry}"))
+                pending.append((path, f"{member}/{entry}"))
             elif path.is_file():
                 yield path
 

@@ -1,4 +1,7 @@
-"""What is in an uploaded backup. Reading some gigabytes is a process of its own, beside the gateway."""
+"""Verifies an uploaded backup and describes its contents.
+
+It runs as a subprocess, because a backup can be gigabytes.
+"""
 
 from __future__ import annotations
 
@@ -22,9 +25,10 @@ TOLD_EVERY_S: Final = 1.0
 def contents_of(
     file: Path, passphrase: str, *, told: Callable[[int, int], None], state: Path | None = None
 ) -> BackupContents:
-    """Read all of a backup. Raises `BackupError`.
+    """Verify a whole backup and return a summary of its contents. Raises `BackupError`.
 
-    `told(done, size)` is called often with the bytes read. `state`: of the gateway that would be replaced.
+    `told(done, size)` is a progress callback that gets the bytes read. `state` is the state directory of the
+    gateway that would be replaced.
     """
 
     warnings: list[str] = []
@@ -38,7 +42,7 @@ def contents_of(
     items, head = read.manifest.files, read.head
     warnings += fleet_warnings(read.manifest)
     if lacks_fleet(head):
-        warnings.append("the fleet is not in it, because it was made without secrets")
+        warnings.append("the fleet is not included, because the backup was made without secrets")
     return BackupContents(
         gateway=head.gateway or "",
         version=head.version,
@@ -52,28 +56,31 @@ def contents_of(
 
 
 class _Progress:
-    """A line each second."""
+    """Prints a progress line at most once a second."""
 
     def __init__(self) -> None:
         self._due_s = time.monotonic() + TOLD_EVERY_S
 
     def tell(self, done: int, size: int) -> None:
-        """So much was read."""
+        """Report that `done` of `size` bytes have been read."""
         if time.monotonic() >= self._due_s:
             self._due_s = time.monotonic() + TOLD_EVERY_S
-            sys.stdout.write(f"{done / 1e6:.0f} of {size / 1e6:.0f} MB are read\n")
+            sys.stdout.write(f"{done / 1e6:.0f} of {size / 1e6:.0f} MB read\n")
             sys.stdout.flush()
 
 
 def main() -> int:
-    """`FILE FOUND STATE`: write the contents of FILE to FOUND as JSON. Reads the passphrase from stdin."""
-    file, found, state = map(Path, sys.argv[1:])
+    """Take the arguments `FILE OUTPUT STATE` and write the summary of FILE to OUTPUT as JSON.
+
+    The passphrase is read from stdin.
+    """
+    file, output, state = map(Path, sys.argv[1:])
     try:
         contents = contents_of(file, sys.stdin.readline().rstrip("\n"), told=_Progress().tell, state=state)
     except (GatewayError, OSError) as error:
         sys.stdout.write(str(error).replace(f"{file}: ", "") + "\n")
         return 1
-    found.write_bytes(msgspec.json.encode(contents))
+    output.write_bytes(msgspec.json.encode(contents))
     return 0
 
 

@@ -1,4 +1,4 @@
-"""The parts of the backup feature. See `gateway.core.feature`."""
+"""The declaration of the backup feature. See `gateway.core.feature`."""
 
 from __future__ import annotations
 

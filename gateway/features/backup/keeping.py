@@ -1,4 +1,4 @@
-"""Decides what a restore keeps from this machine: secrets, and what else a backup leaves out."""
+"""Decides which files of this machine a restore preserves: secrets, and anything else that a backup omits."""
 
 from __future__ import annotations
 
@@ -35,14 +35,16 @@ from gateway.pipeline.plan.kinds import kinds, state_secrets
 KEY_BYTES_MAX: Final = 1 << 16  # larger files are neither keys nor their certificates
 _KEY_SUFFIXES: Final = (".key", ".p12", ".pfx")
 _HISTORY: Final = f"{STATE}/{CONFIGURATION}"
-# The files in each of these depend on each other. All come from the backup, or all stay.
+# The files in each of these units depend on each other. Either all are restored, or all are preserved.
 _CLUSTER: Final = (f"{STATE}/cluster", f"{STATE}/cluster-files")
 _UNITS: Final = (FLEET_MEMBER, _HISTORY, *_CLUSTER)
 _NEVER_KEPT: Final = (f"{STATE}/{JOBS}", f"{STATE}/{RESTORE_REQUEST}")
 
 
 def left_out_names(head: Head) -> list[str]:
-    """Return the secrets that a backup lists as left out, as member names. Those outside are omitted."""
+    """Return the member names of the secrets that a backup lists as omitted, except those with absolute
+    paths.
+    """
     return [
         name.rstrip("/") if name.startswith(f"{STATE}/") else f"{CONFIG}/{name.rstrip('/')}"
         for name in head.secrets
@@ -51,24 +53,27 @@ def left_out_names(head: Head) -> list[str]:
 
 
 def units_that_stay(head: Head, manifest: Manifest, state: Path) -> list[str]:
-    """Return the directories of the state that are not restored, because the backup lacks all or part."""
+    """Return the state's directories that are not restored, because the backup lacks all or part of them."""
     members, left_out = {item.name for item in manifest.files}, left_out_names(head)
-    found = [] if members.intersection(FLEET_RECORDS) else [FLEET_MEMBER]
+    units = [] if members.intersection(FLEET_RECORDS) else [FLEET_MEMBER]
     if not any(is_within(name, [_HISTORY]) for name in members):
-        found.append(_HISTORY)
+        units.append(_HISTORY)
     if any(is_within(name, _CLUSTER) for name in left_out) and (state / "cluster").exists():
-        found += _CLUSTER
-    return found
+        units += _CLUSTER
+    return units
 
 
 def config_entries(config: Path) -> list[Path]:
     """Return the entries that a restore in place replaces: all but root's credentials and earlier copies."""
-    found = [path for path in config.iterdir() if path.name != CREDENTIALS]
-    return sorted(path for path in found if ASIDE not in path.name and STAGED not in path.name)
+    entries = [path for path in config.iterdir() if path.name != CREDENTIALS]
+    return sorted(path for path in entries if ASIDE not in path.name and STAGED not in path.name)
 
 
 class Keeping:
-    """What stays of the gateway that is replaced. Adds targets to `layout` where needed. Raises `OSError`."""
+    """The files of the replaced gateway that a restore preserves. Adds targets to `layout` where needed.
+
+    Raises `OSError`.
+    """
 
     def __init__(
         self,
@@ -80,13 +85,14 @@ class Keeping:
         is_encrypted: bool,
         secret_files: Iterable[Path],
     ) -> None:
-        """`current`: of the configuration on this machine, if it is readable. `units`: `units_that_stay`.
+        """Select the files to preserve.
 
-        `secret_files`: those that this configuration names.
+        `current` is the inventory of this machine's configuration, if it is readable, and `secret_files` are
+        the secret files that it refers to. `units` is the result of `units_that_stay`.
         """
-        self.copies: Final[dict[str, Path]] = {}  # by name: what is staged along with the backup's files
+        self.copies: Final[dict[str, Path]] = {}  # files to stage along with the backup's files, by name
         self.untouched: Final[set[Path]] = {layout.path(unit) for unit in units}
-        self.secrets: Final[list[Path]] = []  # the secret files among both, for the report
+        self.secrets: Final[list[Path]] = []  # the preserved secret files, for the report
         self._layout: Final = layout
         self._coming: Final = set(layout.files.values())
         self._declared: Final = state_secrets()
@@ -109,36 +115,38 @@ class Keeping:
                 self._consider(name, path)
 
     def obsolete(self) -> list[Path]:
-        """Return what must leave a directory that stays: a pending rollback would undo the restore."""
+        """Return the files to remove from a preserved directory, because a pending rollback would undo the
+        restore.
+        """
         history = self._layout.path(_HISTORY)
         if history not in self.untouched:
             return []
-        found = [*history.glob("change*"), *history.glob("trial*")]
-        return sorted(path for path in found if ASIDE not in path.name)
+        pending = [*history.glob("change*"), *history.glob("trial*")]
+        return sorted(path for path in pending if ASIDE not in path.name)
 
     def _consider(self, top: str, source: Path) -> None:
         if not os.path.lexists(source):
             return
-        found = dict(_entries(top, source))
-        absent = {name: path for name, path in found.items() if name not in self._coming}
+        entries = dict(_entries(top, source))
+        absent = {name: path for name, path in entries.items() if name not in self._coming}
         secrets = {name: path for name, path in absent.items() if self._is_secret(name, path)}
-        kept = secrets | {name: path for name, path in absent.items() if self._is_left_out(name)}
+        preserved = secrets | {name: path for name, path in absent.items() if self._is_left_out(name)}
         keys = [path for path in secrets.values() if _is_pem_key(path)]
         if keys:  # a certificate from the backup is useless with a key that was renewed since
-            replaced = [path for name, path in found.items() if name in self._coming and _is_pem_key(path)]
-            for name, path in found.items():
+            replaced = [path for name, path in entries.items() if name in self._coming and _is_pem_key(path)]
+            for name, path in entries.items():
                 if _certifies(path, keys) and not _certifies(path, replaced):
-                    kept[name] = path
+                    preserved[name] = path
         self.secrets.extend(path for path in secrets.values() if not path.is_dir())
-        if not kept:
+        if not preserved:
             return
         if top not in self._layout.targets and all(
-            name in kept or path.is_dir() for name, path in found.items()
+            name in preserved or path.is_dir() for name, path in entries.items()
         ):
             self.untouched.add(source)
         else:
             self._layout.add(top)
-            self.copies.update(kept)
+            self.copies.update(preserved)
 
     def _is_secret(self, name: str, path: Path) -> bool:
         root, _, below = name.partition("/")
@@ -174,7 +182,7 @@ def _entries(name: str, path: Path) -> Iterator[tuple[str, Path]]:
 
 
 def _small_file(path: Path) -> bytes:
-    """Return the content of a small regular file; nothing for others, and for those of other users."""
+    """Return the content of a small, readable, regular file, or empty bytes for anything else."""
     status = path.lstat()
     is_small = stat.S_ISREG(status.st_mode) and status.st_size <= KEY_BYTES_MAX
     return path.read_bytes() if is_small and os.access(path, os.R_OK) else b""

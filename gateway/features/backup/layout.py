@@ -1,4 +1,4 @@
-"""Where each member of a backup goes on this machine."""
+"""Maps each member of a backup to its destination on this machine."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ from gateway.features.backup.swap import staged_path
 
 CONFIG: Final = "config"
 STATE: Final = "state"
-CONSOLE: Final = "console"  # the console's own directory, which is not in the state of an installed gateway
+# the console's directory, which is outside the state directory on an installed gateway
+CONSOLE: Final = "console"
 _OUTSIDE: Final = "outside"
 
 
@@ -31,7 +32,9 @@ class RestoreTarget(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Layout:
-    """Maps the members of a backup to targets. Raises `BackupError` for a member that belongs nowhere.
+    """Maps the members of a backup to restore targets.
+
+    Raises `BackupError` for a member that has no destination.
 
     A *name* is a member's name after this mapping: `config/…`, `journal/…`, `state/…` or `console/…`.
     """
@@ -46,7 +49,10 @@ class Layout:
         in_place: bool,
         skipped: Collection[str] = (),
     ) -> None:
-        """`in_place`: replace the entries of `config`, not the directory. `skipped`: members to ignore."""
+        """With `in_place`, the entries of `config` are replaced, not the directory.
+
+        Members in `skipped` are ignored.
+        """
         self.config: Final = real_path(config)
         self.state: Final = real_path(state)
         self.in_place: Final = in_place
@@ -54,7 +60,7 @@ class Layout:
         self._skipped: Final = skipped
         self._takes_console: Final = may_write(console_home(state))
         members: dict[str, str] = {}
-        # If two members get one name, the one that was moved there wins.
+        # If two members map to the same name, the relocated one wins.
         for item in sorted(manifest.files, key=lambda item: self._name(item.name) != item.name):
             if name := self._name(item.name):
                 members[name] = item.name
@@ -66,7 +72,7 @@ class Layout:
         for name in (*members, *self.directories):
             self.add(name)
         if not any(top.partition("/")[0] == CONFIG for top in self.targets) or JOURNAL not in self.targets:
-            raise BackupError("the backup holds no configuration or no journal: nothing was changed")
+            raise BackupError("the backup contains no configuration or no journal: nothing was changed")
 
     def add(self, name: str) -> None:
         """Make sure that the target that contains `name` is replaced."""
@@ -85,32 +91,35 @@ class Layout:
         return parts[0] if is_whole else "/".join(parts[:2])
 
     def path(self, name: str) -> Path:
-        """Return where `name` is after the restore."""
+        """Return the path of `name` after the restore."""
         root, _, below = name.partition("/")
         homes = {CONFIG: self.config, STATE: self.state, JOURNAL: self._journal}
         return (console_home(self.state) if root == CONSOLE else homes[root]) / below
 
     def staged(self, name: str) -> Path:
-        """Return where `name` is before the switch."""
+        """Return the staging path of `name`, which is used until the targets are swapped."""
         top = self.top(name)
         return staged_path(self.targets[top].path) / name.removeprefix(top).lstrip("/")
 
     def _name(self, member: str) -> str:
-        """Return the name of a member, or "" if it goes into no target."""
+        """Return the mapped name of a member, or "" if it belongs to no target."""
         root, _, below = member.partition("/")
         if is_object(member) or is_within(member, self._skipped):
             return ""
         if root == _OUTSIDE:
             return f"{CONFIG}/{member}"
         if root == CONFIG and self.in_place and is_within(below, [CREDENTIALS]):
-            return f"{STATE}/{below}"  # root's folder cannot be replaced; the gateway looks there next
+            # root's folder cannot be replaced, so use the gateway's fallback location
+            return f"{STATE}/{below}"
         if root in {CONFIG, JOURNAL}:
             return member
         if root != STATE or not below:
-            raise BackupError(f"{member!r} in the backup belongs nowhere: nothing was changed")
+            raise BackupError(f"unexpected member {member!r} in the backup: nothing was changed")
         entry = below.partition("/")[0]
         if not is_backed_up(entry) or entry == JOURNAL:
-            raise BackupError(f"{member!r} in the backup is no part of a state: nothing was changed")
+            raise BackupError(
+                f"{member!r} in the backup is not part of a gateway's state: nothing was changed"
+            )
         if is_within(member, [CONSOLE_MEMBER]):
             return CONSOLE + member.removeprefix(CONSOLE_MEMBER) if self._takes_console else ""
         return member

@@ -1,4 +1,4 @@
-"""What belongs to the machine of a gateway: its user, its console's certificate, its fleet identity."""
+"""The machine-specific parts of a gateway: its service user, console certificate and fleet identity."""
 
 from __future__ import annotations
 
@@ -22,10 +22,11 @@ from gateway.disk.state_directory import (
 )
 
 INSTALLED_CONSOLE: Final = Path("/var/lib/edge-gateway-console")
-# Below `state`, because earlier releases refuse a backup with any other top directory.
+# Below `state`, because earlier releases reject a backup with any other top-level directory.
 CONSOLE_MEMBER: Final = "state/console-certificate"
 FLEET_MEMBER: Final = f"state/{FLEET_SERVER}"
-FLEET_RECORDS: Final = (f"{FLEET_MEMBER}/records.sqlite", f"{FLEET_MEMBER}/in-cluster")  # either will do
+# a fleet server has one of these
+FLEET_RECORDS: Final = (f"{FLEET_MEMBER}/records.sqlite", f"{FLEET_MEMBER}/in-cluster")
 _MACHINE_ID: Final = Path("/etc/machine-id")
 
 
@@ -34,12 +35,12 @@ def console_home(state: Path) -> Path:
     return INSTALLED_CONSOLE if state.absolute() == INSTALLED_STATE else state / CONSOLE_FILES
 
 
-def console_certificates(home: Path) -> list[Path]:
-    """Return the certificates and keys in the console's directory; none if this user may not look."""
-    if home.is_symlink():  # the gateway's user may have made it
+def console_certificates(directory: Path) -> list[Path]:
+    """Return the certificates and keys in the console's directory, or none if this user cannot read it."""
+    if directory.is_symlink():  # the gateway's user may have created the link
         return []
-    found = [path for suffix in ("pem", "key") for path in home.glob(f"*.{suffix}")]
-    return sorted(path for path in found if path.is_file() and not path.is_symlink())
+    paths = [path for suffix in ("pem", "key") for path in directory.glob(f"*.{suffix}")]
+    return sorted(path for path in paths if path.is_file() and not path.is_symlink())
 
 
 def may_write(directory: Path) -> bool:
@@ -58,7 +59,7 @@ def origin(state: Path) -> str:
 
 
 class _Identity(msgspec.Struct, frozen=True):
-    """The part of the fleet's `identity.json` that the head of a backup records."""
+    """The part of the fleet's `identity.json` that a backup's metadata records."""
 
     gateway: str
     encryption_key: str = ""
@@ -77,11 +78,11 @@ def fleet_key(state: Path) -> str | None:
 
 
 def service_user(state: Path) -> GatewayUser:
-    """Return the user whose rights apply to what root reads and checks for a gateway.
+    """Return the user whose permissions apply to what root reads and checks for a gateway.
 
-    That is the owner of the state. If that user cannot reach the state or this program, the gateway is not
-    run that way, and the result is the current user. An installed gateway has no such fallback, because its
-    user could cause it by changing the mode of the state. Raises `OSError`.
+    That is the owner of the state directory. If that user cannot access the state or this program, the
+    gateway does not run as that user, and the result is the current user. An installed gateway has no such
+    fallback, because its user could trigger it by changing the mode of the state directory. Raises `OSError`.
     """
     user = GatewayUser.of(state)
     if state.resolve() == INSTALLED_STATE.resolve():

@@ -1,4 +1,4 @@
-"""Lists what a gateway still lacks after a restore, and what to do about each."""
+"""Lists what a gateway still lacks after a restore, with a remedy for each item."""
 
 from __future__ import annotations
 
@@ -15,20 +15,23 @@ from gateway.features.backup.start_check import StartCheck
 
 
 def lacks_fleet(head: Head) -> bool:
-    """Return whether a backup is of a fleet server and cannot restore its fleet."""
+    """Return whether a backup comes from a fleet server but omits the fleet's records."""
     return FLEET_RECORDS[0] in head.secrets or FLEET_RECORDS[1] in head.secrets
 
 
 def still_missing(layout: Layout, head: Head, checked: StartCheck, inline: Collection[str]) -> Iterator[str]:
-    """Yield one line for each thing. Call it after the switch. `inline`: the lines about placeholders."""
+    """Yield a description of each missing item. Call it after the targets have been swapped.
+
+    `inline` holds the descriptions of secret placeholders that remain in the configuration.
+    """
     for name, reason in head.secrets.items():
         if not is_within(name, [FLEET_MEMBER]) and not _is_here(layout, name):
             yield f"{name} ({reason})"
     yield from inline
     if lacks_fleet(head) and not any(layout.path(name).exists() for name in FLEET_RECORDS):
         yield (
-            "the fleet (its authority, gateways, roll-outs and audit): restore a backup made --with-secrets,"
-            " or pair all gateways again"
+            "the fleet (its authority, gateways, roll-outs and audit log): restore a backup made with "
+            "--with-secrets, or pair all gateways again"
         )
     yield from checked.lacking
     has_certificate = any(name.startswith(f"{CONSOLE}/") for name in layout.targets)
@@ -36,8 +39,8 @@ def still_missing(layout: Layout, head: Head, checked: StartCheck, inline: Colle
         yield (
             "the console's certificate and authority"
             + ("" if head.origin else ", if this is another machine")
-            + ": browsers and programs must trust new ones, unless root makes and restores a backup"
-            " --with-secrets"
+            + ": browsers and programs must trust new ones, unless root makes and restores a backup with "
+            "--with-secrets"
         )
     key = fleet_key(layout.state)
     if head.fleet_key is None:  # an earlier release did not record it
@@ -58,9 +61,10 @@ def _had_console(head: Head, checked: StartCheck) -> bool:
 
 
 def _is_here(layout: Layout, name: str) -> bool:
-    """Return whether this machine has a secret that the backup lists as left out."""
+    """Return whether this machine has a secret that the backup lists as omitted."""
     folder, _, below = name.removeprefix(f"{STATE}/").partition("/")
-    if folder == CREDENTIALS and not below:  # root's folder was unreadable: the check finds what is needed
+    # root's folder was unreadable; the start check reports any missing credential
+    if folder == CREDENTIALS and not below:
         return True
     if folder == CREDENTIALS:
         return os.access(credential_path(below, layout.config, own=layout.state / CREDENTIALS), os.F_OK)

@@ -1,7 +1,7 @@
-"""Content of objects in a backup: chunks of the storage platform, each in a file that never changes.
+"""Backs up and restores object content: the storage platform's chunks, each in an immutable file.
 
-Each is read when its turn comes, and stands in the backup under its SHA-256. A restore adds those that are
-missing, and replaces none.
+Chunks are read one at a time and stored under their SHA-256. A restore adds the missing chunks and never
+replaces an intact one.
 """
 
 from __future__ import annotations
@@ -25,56 +25,59 @@ from gateway.features.backup.root_writes import (
     replace_safely,
 )
 
-OBJECTS: Final = "objects"  # the top of their names in a backup
+OBJECTS: Final = "objects"  # top-level directory of the chunks in a backup
 # Limit (Backup): Chunks of stored objects in a backup.
 # Beyond: The backup fails and names the directory to copy instead.
-FILES_MAX: Final = MEMBERS_MAX // 2  # that a backup takes: nearly as many MiB
+FILES_MAX: Final = MEMBERS_MAX // 2  # each chunk is at most 1 MiB
 CHUNK_BYTES_MAX: Final = 1 << 20
-UNKNOWN: Final = -1  # bytes, where only the storage platform's user may look
-_NEW: Final = ".new"  # as the storage platform calls what is not finished, and removes it
+UNKNOWN: Final = -1  # size when only the storage platform's user can read the directory
+_NEW: Final = ".new"  # the storage platform's suffix for incomplete files, which it cleans up
 _NAME: Final = re.compile(rf"{OBJECTS}((?:/[a-z]+)?/objects/([0-9a-f]{{2}})/(\2[0-9a-f]{{62}}))")
 
 
 class Copied(msgspec.Struct, frozen=True, kw_only=True):
-    """What came into a backup."""
+    """Totals of the object chunks that were copied into a backup."""
 
     size: int = 0
-    damaged: int = 0  # left out: the disk gives back other bytes than were written
+    damaged: int = 0  # number of chunks omitted because their checksum does not match
 
 
-def chunk_files(home: Path) -> list[tuple[str, Path]]:
-    """Names in a backup and files. `home`: what the storage platform keeps."""
-    found = []
-    for folder in (home / "objects", *sorted(home.glob("*/objects"))):
+def chunk_files(storage_dir: Path) -> list[tuple[str, Path]]:
+    """Return the member name and path of each chunk.
+
+    `storage_dir` is the storage platform's data directory.
+    """
+    chunks = []
+    for folder in (storage_dir / "objects", *sorted(storage_dir.glob("*/objects"))):
         for path in sorted(folder.glob("??/*")):
-            name = f"{OBJECTS}/{path.relative_to(home)}"
+            name = f"{OBJECTS}/{path.relative_to(storage_dir)}"
             if _NAME.fullmatch(name):
-                found.append((name, path))
-    return found
+                chunks.append((name, path))
+    return chunks
 
 
-def size_of(home: Path) -> int:
-    """Bytes of all chunks; `UNKNOWN` where we may not look."""
-    if home.is_dir() and not os.access(home, os.R_OK | os.X_OK):
+def size_of(storage_dir: Path) -> int:
+    """Return the total size of all chunks in bytes, or `UNKNOWN` if the directory is unreadable."""
+    if storage_dir.is_dir() and not os.access(storage_dir, os.R_OK | os.X_OK):
         return UNKNOWN
-    return sum(path.stat().st_size for _, path in chunk_files(home) if path.exists())
+    return sum(path.stat().st_size for _, path in chunk_files(storage_dir) if path.exists())
 
 
-def copy_objects(archive: ArchiveWriter, home: Path) -> Copied:
-    """All that are there. Raises `BackupError`, `OSError`."""
-    if home.is_dir() and not os.access(home, os.R_OK | os.X_OK):
-        raise BackupError(f"{home}: only root and the storage platform may read objects: use sudo")
-    files = chunk_files(home)
+def copy_objects(archive: ArchiveWriter, storage_dir: Path) -> Copied:
+    """Add all intact chunks to the archive. Raises `BackupError` and `OSError`."""
+    if storage_dir.is_dir() and not os.access(storage_dir, os.R_OK | os.X_OK):
+        raise BackupError(f"{storage_dir}: only root and the storage platform may read objects: use sudo")
+    files = chunk_files(storage_dir)
     if len(files) > FILES_MAX:
         raise BackupError(
-            f"{home}: found {len(files)} chunks of objects, expected at most {FILES_MAX}: copy this directory"
-            " yourself, and make the backup without --with-objects"
+            f"{storage_dir}: found {len(files)} object chunks, expected at most {FILES_MAX}: copy this "
+            "directory manually, and make the backup without --with-objects"
         )
     size = damaged = 0
     for name, path in files:
         try:
             data = path.read_bytes()
-        except FileNotFoundError:  # nobody has needed it for a day
+        except FileNotFoundError:  # garbage-collected after a day without use
             continue
         if hashlib.sha256(data).hexdigest() != path.name:
             damaged += 1
@@ -85,22 +88,25 @@ def copy_objects(archive: ArchiveWriter, home: Path) -> Copied:
 
 
 def is_object(name: str) -> bool:
-    """Whether it is the name of a chunk. Raises `BackupError` for one that only looks so."""
+    """Return whether `name` is a chunk's member name.
+
+    Raises `BackupError` for a malformed name under `objects/`.
+    """
     if name.partition("/")[0] != OBJECTS:
         return False
     if _NAME.fullmatch(name) is None:
-        raise BackupError(f"{name!r} in the backup is no part of an object: nothing was changed")
+        raise BackupError(f"{name!r} in the backup is not a valid object chunk: nothing was changed")
     return True
 
 
-def restore_object(home: Path, member: Member, reader: ArchiveReader) -> None:
-    """Have it durable once `sync_objects` was called. Raises `OSError`, `BackupError`."""
+def restore_object(storage_dir: Path, member: Member, reader: ArchiveReader) -> None:
+    """Restore one chunk. It is durable after `sync_objects`. Raises `OSError` and `BackupError`."""
     if member.size > CHUNK_BYTES_MAX:
         raise BackupError(f"{member.name}: found {member.size} bytes, expected at most {CHUNK_BYTES_MAX}")
     data = b"".join(reader.checked(member))
-    path = home / member.name.partition("/")[2]
+    path = storage_dir / member.name.partition("/")[2]
     if hashlib.sha256(data).hexdigest() != path.name:
-        raise BackupError(f"{member.name}: its SHA-256 is not its name: nothing was changed")
+        raise BackupError(f"{member.name}: the SHA-256 does not match the name: nothing was changed")
     if path.exists() and not path.is_symlink() and read_file(path) == data:
         return
     for folder in reversed([path.parent, *path.parent.parents]):
@@ -110,14 +116,14 @@ def restore_object(home: Path, member: Member, reader: ArchiveReader) -> None:
     replace_safely(path, new, data, mode=0o600, owner=owner_of_parent(new))
 
 
-def sync_objects(home: Path) -> None:
-    """The names, too."""
-    for folder in _folders(home):
+def sync_objects(storage_dir: Path) -> None:
+    """Sync the chunk directories, so that the names of restored chunks are durable."""
+    for folder in _folders(storage_dir):
         RealFileSystem().sync_directory(folder)
 
 
-def _folders(home: Path) -> Iterator[Path]:
-    for folder in (home / "objects", *home.glob("*/objects")):
+def _folders(storage_dir: Path) -> Iterator[Path]:
+    for folder in (storage_dir / "objects", *storage_dir.glob("*/objects")):
         if folder.is_dir():
             yield from folder.glob("??")
             yield folder

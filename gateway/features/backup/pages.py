@@ -19,7 +19,7 @@ PAGES: Final = (
         show=_show_backups,
         role="administrator",
         scripts=("backup.js",),
-        system=SystemEntry("Backup", "configuration and values in one file, and back"),
+        system=SystemEntry("Backup", "back up and restore the configuration and data"),
         order=76,
     ),
 )

@@ -30,19 +30,19 @@ REVISIONS_SEARCHED: Final = 10
 
 
 class ReplacedConfiguration:
-    """The configuration on this machine, read with the rights of the gateway's user."""
+    """The current configuration on this machine, read with the permissions of the gateway's user."""
 
     def __init__(self, layout: Layout, head: Head, user: GatewayUser) -> None:
         self.inventory: Inventory | None = None  # None if a file is not readable as YAML
-        self.warnings: Final[list[str]] = []  # about secrets that do not come from the same key
+        self.warnings: Final[list[str]] = []  # about secrets that were recovered from an earlier revision
         self._head: Final = head
         self._user: Final = user
         self._revisions: Final = layout.state / CONFIGURATION / "revisions"
         self._is_same_machine: Final = is_same_machine(layout.state, head)
-        known = kinds(state=layout.state)
+        plugin_kinds = kinds(state=layout.state)
         with user.acting():
             with contextlib.suppress(ConfigError, PermissionError):
-                self.inventory = read_inventory(layout.config, known)
+                self.inventory = read_inventory(layout.config, plugin_kinds)
             if self.inventory is None:
                 outside = [Path(head.outside[member]) for member in head.inline if member in head.outside]
                 files = _read([layout.config / MAIN_FILE, *yaml_files(layout.config, layout.state), *outside])
@@ -55,16 +55,18 @@ class ReplacedConfiguration:
         self._files: Final = files if self._is_own(files.values()) else {}
 
     def put_back(self, data: bytes, path: Path) -> tuple[bytes, tuple[str, ...]]:
-        """Return the backup's file for `path` with its secrets, and the keys that still have a placeholder.
+        """Fill the secrets into the backup's file for `path`.
 
-        A secret comes from the same key of the current files, else of a revision; never from another key.
+        Return it, and the keys that still have a placeholder.
+
+        A secret comes from the same key in the current files, or else in a revision; never from another key.
         """
-        known = kinds()
+        plugin_kinds = kinds()
         current = [self._files[file] for file in sorted(self._files, key=path.resolve().__ne__)]
-        data, missing = put_back(data, current, known)
+        data, missing = put_back(data, current, plugin_kinds)
         for number, files in self._own_revisions() if missing else ():
             before = missing
-            data, missing = put_back(data, files, known)
+            data, missing = put_back(data, files, plugin_kinds)
             self.warnings.extend(
                 f"{key}: its secret is from revision {number}: check that it is still valid"
                 for key in before
@@ -94,9 +96,9 @@ class ReplacedConfiguration:
                 yield int(path.name), files
 
 
-def readable_files(home: Path, state: Path) -> dict[Path, bytes]:
-    """Return the YAML files below `home`, for a configuration whose `include` cannot be followed."""
-    return _read(yaml_files(home, state))
+def readable_files(config_dir: Path, state: Path) -> dict[Path, bytes]:
+    """Return the YAML files below `config_dir`, for a configuration whose `include` cannot be followed."""
+    return _read(yaml_files(config_dir, state))
 
 
 def _read(paths: Iterable[Path]) -> dict[Path, bytes]:
@@ -114,9 +116,9 @@ def _gateway_name(files: Iterable[bytes]) -> str | None:
 
 
 def secret_files(files: Mapping[Path, bytes]) -> list[Path]:
-    """Return the secret files that the readable parts of these YAML files name."""
-    known = kinds()
-    keys = file_keys(known, [*known.drivers, *known.documents]) if files else {}
+    """Return the secret files that the readable parts of these YAML files refer to."""
+    plugin_kinds = kinds()
+    keys = file_keys(plugin_kinds, [*plugin_kinds.drivers, *plugin_kinds.documents]) if files else {}
     return [
         file.parent / value
         for file, data in files.items()

@@ -1,7 +1,7 @@
-"""`gateway restore FILE`: replaces configuration and state with those of a backup.
+"""`gateway restore FILE`: replaces the configuration and state with those of a backup.
 
-The file is read to its end before anything is touched. Then its content is staged next to each target,
-together with what stays of this machine, and checked. Only then does `swap` rename the targets.
+The whole file is verified before anything is changed. Its content is then staged next to each target,
+together with the preserved files of this machine, and checked. Only then does `swap` rename the targets.
 """
 
 from __future__ import annotations
@@ -44,19 +44,21 @@ from gateway.features.backup.swap import (
 )
 
 EPOCHS_SPARE: Final = 1_000_000
-"""Left free above what the original can have used by now: the number of its starts since the backup that are
-covered even where this machine's clock is wrong."""
+"""The margin above the highest epoch that the original gateway can have reached.
+
+This many of its starts since the backup are covered even if this machine's clock is wrong.
+"""
 EPOCH_MAX: Final = (1 << 32) - 1  # u32 in every record
 ERRORS_SHOWN: Final = 10
 _PARTS_OF_A_STATE: Final = frozenset({JOURNAL, "audit"})
 
 
 class Check(enum.Enum):
-    """What a restore demands of the restored gateway before it switches."""
+    """The check that the restored gateway must pass before the targets are swapped."""
 
     NONE = enum.auto()
     REPAIRABLE = enum.auto()  # it may lack files, or have any errors if it replaces nothing
-    STARTS = enum.auto()  # it must start at once, because nobody could repair it through the console
+    STARTS = enum.auto()  # it must start at once, because it could not be repaired through the console
 
 
 class CannotStart(BackupError):
@@ -68,12 +70,12 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
 
     head: Head
     manifest: Manifest
-    epoch: int  # of the next run, at least
+    epoch: int  # lower bound for the epoch of the next run
     places: tuple[str, ...]
     aside: tuple[str, ...]
     kept: tuple[str, ...]  # secret files of this machine that the backup does not contain
-    missing: tuple[str, ...]  # what neither the backup nor this machine has
-    warnings: tuple[str, ...]  # about access that returns, and secrets that should be checked
+    missing: tuple[str, ...]  # items that neither the backup nor this machine has
+    warnings: tuple[str, ...]  # about access that is granted again, and secrets that should be checked
     errors: tuple[str, ...]  # why the gateway will not start yet
     has_console_certificate: bool
 
@@ -85,9 +87,12 @@ def verify(
     told: Callable[[int, int], None] = lambda _done, _size: None,
     on_accounts: Callable[[str, bytes], None] = lambda _member, _data: None,
 ) -> ArchiveReader:
-    """Read all of a backup and return the closed reader, with head and manifest. Raises `BackupError`.
+    """Verify a whole backup and return the closed reader with its metadata and manifest.
 
-    `told(done, size)` is called often with the bytes read; `on_accounts` with the files of users and tokens.
+    Raises `BackupError`.
+
+    `told(done, size)` is a progress callback that gets the bytes read. `on_accounts` is called with the name
+    and content of the user and token files.
     """
     accounts: dict[str, bytes] = {}
     reader = ArchiveReader(file, passphrase=passphrase)
@@ -116,15 +121,18 @@ def restore(
     check: Check = Check.NONE,
     wall_ns: Callable[[], int] = time.time_ns,
 ) -> Restored:
-    """Restore a backup. Needs room for it next to what is there. Raises `BackupError` and changes nothing.
+    """Restore a backup, which needs disk space alongside the existing data.
 
-    `in_place`: the directory of the configuration stays, and its entries are replaced: see `is_fixed`.
+    On failure, raise `BackupError` and change nothing. With `in_place`, the configuration directory is kept
+    and its entries are replaced: see `is_fixed`.
     """
-    home, settings = state.resolve(), config.resolve()
-    if home.is_relative_to(settings) or settings.is_relative_to(home):
-        raise BackupError(f"one of {config} and {state} lies in the other: choose --config and --state apart")
-    read = verify(file, passphrase=passphrase)
-    head, manifest = read.head, read.manifest
+    state_dir, config_dir = state.resolve(), config.resolve()
+    if state_dir.is_relative_to(config_dir) or config_dir.is_relative_to(state_dir):
+        raise BackupError(
+            f"{config} and {state} are nested: choose separate directories for --config and --state"
+        )
+    reader = verify(file, passphrase=passphrase)
+    head, manifest = reader.head, reader.manifest
     assert manifest is not None
     epoch = next_epoch(head, wall_ns())
     try:
@@ -132,15 +140,16 @@ def restore(
         layout = Layout(head, manifest, config=config, state=state, in_place=in_place, skipped=units)
         _make_state(state, head)
         with locked(state), _journal_locked(layout):
-            finish(state)  # one that was interrupted
-            taken = _taken(layout)
-            if taken and not force:
+            finish(state)  # complete an interrupted restore first
+            occupied = _taken(layout)
+            if occupied and not force:
                 raise BackupError(
-                    f"{', '.join(map(str, taken))}: not empty: --force keeps what is there aside"
+                    f"{', '.join(map(str, occupied))}: not empty: use --force to restore anyway and keep the "
+                    "old files under other names"
                 )
             user = service_user(state)
             current = ReplacedConfiguration(layout, head, user)
-            keeping = Keeping(
+            preserved = Keeping(
                 layout,
                 head,
                 current.inventory,
@@ -148,18 +157,18 @@ def restore(
                 is_encrypted=is_encrypted(file),
                 secret_files=current.secret_files,
             )
-            leaving = [path for path in taken if path not in keeping.untouched] + keeping.obsolete()
+            leaving = [path for path in occupied if path not in preserved.untouched] + preserved.obsolete()
             intent = Intent(backup=str(file.absolute()), swaps=_swaps(layout, leaving, wall_ns()))
             staging = Staging(layout, head, manifest)
             try:
                 staging.discard()
                 staging.unpack(ArchiveReader(file, passphrase=passphrase), epoch)
-                for name, source in sorted(keeping.copies.items()):
+                for name, source in sorted(preserved.copies.items()):
                     staging.keep(name, source)
                 warnings = _merge_accounts(layout, staging, user)
                 placeholders = _put_back_inline(layout, staging, head, current, intent)
                 warnings += current.warnings
-                checked = _check(layout, intent, user, check, replaces_something=bool(taken))
+                checked = _check(layout, intent, user, check, replaces_something=bool(occupied))
                 staging.sync()
             except BaseException:
                 staging.discard()
@@ -176,7 +185,7 @@ def restore(
         epoch=epoch,
         places=tuple(sorted(str(target.path) for target in layout.targets.values())),
         aside=tuple(swap.aside for swap in intent.swaps if swap.aside is not None),
-        kept=tuple(map(str, keeping.secrets)),
+        kept=tuple(map(str, preserved.secrets)),
         missing=missing,
         warnings=(*warnings, *fleet_warnings(manifest)),
         errors=checked.errors,
@@ -188,48 +197,55 @@ def fleet_warnings(manifest: Manifest) -> list[str]:
     """Return a warning if the backup replaces the registry of a fleet."""
     if all(item.name not in FLEET_RECORDS for item in manifest.files):
         return []
-    again = "shut out again the gateways, and revoke again the enrolment tokens, that lost access since"
-    return [f"the fleet's registry returns to that of the backup: {again}"]
+    advice = "block any gateways and revoke any enrolment tokens that have lost access since then"
+    return [f"the fleet's registry reverts to that of the backup: {advice}"]
 
 
 def next_epoch(head: Head, now_ns: int) -> int:
-    """Above every epoch that the original can have used, before the backup and after it.
+    """Return an epoch above any that the original gateway can have used, before or after the backup.
 
-    An epoch is at least a second of a run apart from the next, and the first one is the time in seconds. So
-    the original is at most at the time now, or as many above the backup's as seconds have passed. Where the
-    clock is behind, here or there, `EPOCHS_SPARE` starts since the backup are still covered.
+    Epochs advance at most once per second of running, and the first is the time in seconds. The original's
+    epoch is therefore at most the current time, or the backup's epoch plus the seconds since then. If either
+    machine's clock is behind, `EPOCHS_SPARE` starts since the backup are still covered.
     """
     now_s, created_s = now_ns // 1_000_000_000, head.created_ns // 1_000_000_000
     epoch = max(now_s, head.epoch + max(0, now_s - created_s)) + EPOCHS_SPARE
     if epoch >= EPOCH_MAX:
         raise BackupError(
-            f"the next epoch would be {epoch}, at most {EPOCH_MAX - 1} is possible: set this machine's clock"
+            f"the next epoch would be {epoch}, but the maximum is {EPOCH_MAX - 1}: correct this "
+            "machine's clock"
         )
     return epoch
 
 
 def is_fixed(directory: Path) -> bool:
-    """Return whether a directory is writable but cannot be replaced whole, as a service's configuration."""
-    where = directory.resolve()
-    if not where.is_dir() or not os.access(where, os.W_OK):
+    """Return whether a directory is writable but cannot be replaced as a whole, like a service's
+    configuration.
+    """
+    resolved = directory.resolve()
+    if not resolved.is_dir() or not os.access(resolved, os.W_OK):
         return False
-    has_foreign_secrets = (where / CREDENTIALS).exists() and not os.access(where / CREDENTIALS, os.R_OK)
-    return os.path.ismount(where) or not os.access(where.parent, os.W_OK) or has_foreign_secrets
+    has_foreign_secrets = (resolved / CREDENTIALS).exists() and not os.access(resolved / CREDENTIALS, os.R_OK)
+    return os.path.ismount(resolved) or not os.access(resolved.parent, os.W_OK) or has_foreign_secrets
 
 
 def _make_state(state: Path, head: Head) -> None:
-    """Create the state directory for the gateway's user, or make sure that the existing one is a state."""
+    """Create the state directory for the gateway's user, or check that the existing one holds a gateway's
+    state.
+    """
     if not state.exists():
         owner = owner_ids(head.service_user) if os.geteuid() == 0 else None
         make_directories(state, None if owner is None else 0o700, owner)
-    found = {path.name for path in state.iterdir() if is_backed_up(path.name)}
-    if found and not found & _PARTS_OF_A_STATE:
-        raise BackupError(f"{state} is not empty and is no state of a gateway: choose another with --state")
+    entries = {path.name for path in state.iterdir() if is_backed_up(path.name)}
+    if entries and not entries & _PARTS_OF_A_STATE:
+        raise BackupError(
+            f"{state} is not empty and is not a gateway's state directory: choose another with --state"
+        )
 
 
 @contextlib.contextmanager
 def _journal_locked(layout: Layout) -> Iterator[None]:
-    """Hold the lock of an existing journal, which an older gateway may use without that of the state."""
+    """Hold the lock of an existing journal, because an older gateway may use it without locking the state."""
     path = layout.path(JOURNAL) / LOCK
     with contextlib.ExitStack() as stack:
         try:
@@ -241,27 +257,27 @@ def _journal_locked(layout: Layout) -> Iterator[None]:
 
 
 def _taken(layout: Layout) -> list[Path]:
-    """Return the targets that are not empty, and the rest of the state and the configuration."""
-    found = {target.path for name, target in layout.targets.items() if not name.startswith(f"{CONSOLE}/")}
-    found |= {path for path in layout.state.iterdir() if is_backed_up(path.name)}
-    found |= set(config_entries(layout.config) if layout.in_place else ())
+    """Return the non-empty targets, and the other existing entries of the state and the configuration."""
+    paths = {target.path for name, target in layout.targets.items() if not name.startswith(f"{CONSOLE}/")}
+    paths |= {path for path in layout.state.iterdir() if is_backed_up(path.name)}
+    paths |= set(config_entries(layout.config) if layout.in_place else ())
     return sorted(
         path
-        for path in found
+        for path in paths
         if (any(entry.name != LOCK for entry in path.iterdir()) if path.is_dir() else path.exists())
     )
 
 
 def _swaps(layout: Layout, leaving: list[Path], now_ns: int) -> tuple[Swap, ...]:
     stamp = f"{ASIDE}{datetime.fromtimestamp(now_ns / 1e9, UTC):%Y%m%dT%H%M%S}"
-    coming = {target.path for target in layout.targets.values()}
+    incoming = {target.path for target in layout.targets.values()}
     swaps = []
-    for path in sorted(coming | set(leaving)):
-        aside = path.with_name(path.name + stamp) if os.path.lexists(path) else None
-        while aside is not None and os.path.lexists(aside):
-            aside = aside.with_name(aside.name + "+")
-        staged = str(staged_path(path)) if path in coming else None
-        swaps.append(Swap(place=str(path), aside=None if aside is None else str(aside), staged=staged))
+    for path in sorted(incoming | set(leaving)):
+        old_copy = path.with_name(path.name + stamp) if os.path.lexists(path) else None
+        while old_copy is not None and os.path.lexists(old_copy):
+            old_copy = old_copy.with_name(old_copy.name + "+")
+        staged = str(staged_path(path)) if path in incoming else None
+        swaps.append(Swap(place=str(path), aside=None if old_copy is None else str(old_copy), staged=staged))
     return tuple(swaps)
 
 
@@ -283,13 +299,13 @@ def _put_back_inline(
     missing: list[str] = []
     for member in sorted(head.inline.keys() & layout.files.keys()):
         name = layout.files[member]
-        own = Path(head.outside[member]) if member in head.outside else layout.path(name)
-        data, keys = current.put_back(staging.read(name), own)
+        local_path = Path(head.outside[member]) if member in head.outside else layout.path(name)
+        data, keys = current.put_back(staging.read(name), local_path)
         staging.rewrite(name, data)
         advice = "replace its placeholder"
         for swap in intent.swaps:
-            if swap.aside and own.is_relative_to(swap.place) and own.exists():
-                advice += f"; the previous file is kept as {swap.aside / own.relative_to(swap.place)}"
+            if swap.aside and local_path.is_relative_to(swap.place) and local_path.exists():
+                advice += f"; the previous file is kept as {swap.aside / local_path.relative_to(swap.place)}"
         file = name.removeprefix(f"{CONFIG}/")
         missing += [f"{file}: {key} (a secret in the configuration): {advice}" for key in keys]
     return sorted(missing)
@@ -312,7 +328,7 @@ def _check(
 
 
 def _switch(state: Path, intent: Intent, staging: Staging) -> None:
-    """Rename all targets, or none. Raises `OSError` if everything is as before, else `BackupError`."""
+    """Rename all targets or none. Raises `OSError` if the rollback succeeded, otherwise `BackupError`."""
     try:
         write_intent(state, intent)
         finish(state)
@@ -321,8 +337,8 @@ def _switch(state: Path, intent: Intent, staging: Staging) -> None:
             roll_back(state, intent)
         except OSError:
             raise BackupError(
-                f"{error.filename or state}: {error.strerror or error}: stopped in the middle:"
-                " run `gateway restore --finish`"
+                f"{error.filename or state}: {error.strerror or error}: the restore was interrupted: run "
+                "`gateway restore --finish`"
             ) from error
         staging.discard()
         raise

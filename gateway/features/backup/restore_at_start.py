@@ -1,4 +1,6 @@
-"""A restore that somebody asked for on the console: before anything else is read."""
+"""Performs a restore or factory reset that was requested in the console, at startup before anything else is
+read.
+"""
 
 from __future__ import annotations
 
@@ -30,23 +32,28 @@ PASSPHRASE_BYTES_MAX: Final = 4096
 def finish_at_start(_config: Path, state: Path) -> None:
     """Finish a restore that was interrupted. Raises `BackupError`."""
     if (intent := finish_if_begun(state)) is not None:
-        logging.getLogger("gateway").warning("a restore is finished", extra={"backup": intent.backup})
+        logging.getLogger("gateway").warning(
+            "finished an interrupted restore", extra={"backup": intent.backup}
+        )
 
 
 def restore_at_start(config: Path, state: Path) -> None:
-    """Once. Where it is refused, configuration and state are as before, and the gateway starts with them."""
+    """Perform the requested restore or reset once.
+
+    If a restore fails, the gateway starts with its existing data.
+    """
     path = state / RESTORE_REQUEST
     try:
         request = msgspec.json.decode(path.read_bytes(), type=RestoreRequest)
     except (OSError, msgspec.MsgspecError) as error:
-        _log.error("nothing is restored", extra={"reason": str(error)})
+        _log.error("cannot read the restore request: nothing was restored", extra={"reason": str(error)})
         path.unlink(missing_ok=True)
         return
     if not request.backup:
         _reset(config, state, request)
-        _forget(path)  # only now: a power cut in between does not leave half of it
+        _forget(path)  # only now, so that a reset interrupted by a power cut is repeated
         return
-    _forget(path)  # whatever comes of it, it is not tried again and again
+    _forget(path)  # first, so that a failing restore is not retried at every start
     try:
         done = restore(
             Path(request.backup),
@@ -58,41 +65,41 @@ def restore_at_start(config: Path, state: Path) -> None:
             check=Check.STARTS,
         )
     except GatewayError as error:
-        _log.error("nothing is restored", extra={"by": request.by, "reason": str(error)})
-        _tell(state, request, "failed", " ".join(f"nothing is restored: {error}".split()))
+        _log.error("restore failed", extra={"by": request.by, "reason": str(error)})
+        _tell(state, request, "failed", " ".join(f"restore failed: {error}".split()))
         return
-    kept = [place for place in done.aside if not Path(place).name.startswith(f"{JOBS}{ASIDE}")]
-    for place in set(done.aside) - set(kept):  # the uploaded backup, which nobody needs twice
-        shutil.rmtree(place, ignore_errors=True)
+    old_copies = [old_path for old_path in done.aside if not Path(old_path).name.startswith(f"{JOBS}{ASIDE}")]
+    for old_path in set(done.aside) - set(old_copies):  # the uploaded backup, which is no longer needed
+        shutil.rmtree(old_path, ignore_errors=True)
     name = done.head.gateway or "the gateway"
     notes = [
         *(f"warning: {warning}" for warning in done.warnings),
-        *(f"still missing: {thing}" for thing in done.missing),
+        *(f"still missing: {item}" for item in done.missing),
     ]
     if done.has_console_certificate:
         notes.append("restart the console, so that it uses the restored certificate")
-    for note in notes:
-        _log.warning("the restore needs attention", extra={"reason": note})
-    summary = f"{name} is as it was then; secrets and users that the backup lacks have stayed"
+    for message in notes:
+        _log.warning("the restore needs attention", extra={"reason": message})
+    summary = f"{name} has been restored; secrets and users that are not in the backup were kept"
     _tell(state, request, "done", *notes, summary)
-    before = ", ".join(kept)
-    _log.warning("a backup is restored", extra={"by": request.by, "epoch": done.epoch, "before": before})
+    before = ", ".join(old_copies)
+    _log.warning("backup restored", extra={"by": request.by, "epoch": done.epoch, "before": before})
 
 
 def _forget(request: Path) -> None:
-    """For good: after a power cut it would undo what came since."""
+    """Delete the request durably. If it reappeared after a power cut, it would undo later changes."""
     request.unlink()
     RealFileSystem().sync_directory(request.parent)
 
 
-def _tell(state: Path, request: RestoreRequest, how: Literal["done", "failed"], *lines: str) -> None:
+def _tell(state: Path, request: RestoreRequest, outcome: Literal["done", "failed"], *lines: str) -> None:
     """Record the result of the job for the console. The last line is its summary."""
     ended = EndedJob(
         id=request.job,
         what="restore",
         about="uploaded backup",
         by=request.by,
-        state=how,
+        state=outcome,
         begun_ms=request.begun_ms,
         ended_ms=time.time_ns() // 1_000_000,
         lines=lines,
@@ -100,13 +107,13 @@ def _tell(state: Path, request: RestoreRequest, how: Literal["done", "failed"], 
     try:
         (state / RESTORE_RESULT).write_bytes(msgspec.json.encode(ended))
     except OSError as error:
-        _log.warning("the console will not know how the restore went", extra={"reason": str(error)})
+        _log.warning("cannot save the result of the restore for the console", extra={"reason": str(error)})
 
 
 def _reset(config: Path, state: Path, request: RestoreRequest) -> None:
-    """The new audit begins with who wanted it."""
+    """Perform a factory reset, and start the new audit log with a record of who requested it."""
     try:
-        faults = back_to_as_delivered(config, state)
+        errors = back_to_as_delivered(config, state)
         now_ns = time.time_ns()
         line = AccessLine(
             time=rfc3339(now_ns) or str(now_ns), by=request.by, peer=request.peer, did=RESET, whom=""
@@ -115,10 +122,12 @@ def _reset(config: Path, state: Path, request: RestoreRequest) -> None:
         audit.write(line)
         audit.close()
     except (GatewayError, OSError) as error:
-        faults = [str(error)]
-    for fault in faults:
-        _log.error("the factory reset needs root: `gateway restore --finish-reset`", extra={"reason": fault})
-    _log.warning("back to as delivered", extra={"by": request.by, "peer": request.peer})
+        errors = [str(error)]
+    for message in errors:
+        _log.error(
+            "the factory reset needs root: `gateway restore --finish-reset`", extra={"reason": message}
+        )
+    _log.warning("factory reset performed", extra={"by": request.by, "peer": request.peer})
 
 
 def _passphrase() -> str:

@@ -1,7 +1,7 @@
 """Changes files as root in directories where another user can create links. `RootReads` is for reading.
 
-Each operation holds a descriptor of the directory, opened one name at a time, so nobody can swap in a link
-after the check. Root follows its own links, and another user's only to a directory that this user owns.
+Each operation holds a descriptor of the directory, opened one name at a time, so no other user can swap in a
+link after the check. Root follows its own links, and another user's only to a directory that this user owns.
 Other users follow all links. All functions raise `OSError`.
 """
 
@@ -35,7 +35,11 @@ def real_path(path: Path) -> Path:
 
 @contextmanager
 def pinned(path: Path) -> Iterator[Path]:
-    """Yield an alias of `path` whose directory is fixed. Use it only in calls that follow no final link."""
+    """Yield an alias of `path` through an open descriptor of its directory, so that the directory cannot be
+    swapped.
+
+    Use the alias only in calls that do not follow a final link.
+    """
     if os.geteuid() != 0:
         yield path
         return
@@ -55,12 +59,12 @@ def pinned(path: Path) -> Iterator[Path]:
 
 
 def descriptor_path(descriptor: int) -> Path:
-    """Return a path that leads to an open file, wherever that is now."""
+    """Return a `/proc` path that refers to an open file, even if the file has been moved."""
     return Path(f"/proc/self/fd/{descriptor}")
 
 
 def open_file(path: Path, flags: int, mode: int = 0o600) -> int:
-    """Return a descriptor of a regular file. A link in its place is an error."""
+    """Open a regular file and return its descriptor. A symbolic link is an error."""
     with pinned(path) as alias:
         descriptor = os.open(alias, flags | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, mode)
     if not stat.S_ISREG(os.fstat(descriptor).st_mode):
@@ -70,7 +74,9 @@ def open_file(path: Path, flags: int, mode: int = 0o600) -> int:
 
 
 def replace_safely(path: Path, draft: Path, data: bytes, *, mode: int, owner: Owner | None = None) -> None:
-    """Replace a file atomically by way of `draft`, a free name beside it. Only root applies `owner`.
+    """Replace a file atomically by way of `draft`, an unused name in the same directory.
+
+    Only root applies `owner`.
 
     Unlike `gateway.disk.whole.replace_file`, it follows no link. The caller syncs the directory.
     """
@@ -85,13 +91,13 @@ def replace_safely(path: Path, draft: Path, data: bytes, *, mode: int, owner: Ow
 
 
 def read_file(path: Path) -> bytes:
-    """Return the content of a regular file. A link in its place is an error."""
+    """Return the content of a regular file. A symbolic link is an error."""
     with open(open_file(path, os.O_RDONLY), "rb") as file:
         return file.read()
 
 
 def status_and_target(path: Path) -> tuple[os.stat_result, str]:
-    """Return `lstat` and, for a link, the target. Both are of the same file."""
+    """Return the `lstat` result and, for a link, its target. Both are read through the same descriptor."""
     with pinned(path) as alias:
         entry = os.open(alias, STEP)
     try:
@@ -109,7 +115,7 @@ def owner_of_parent(path: Path) -> Owner:
 
 
 def make_directory(path: Path, mode: int | None = None, owner: Owner | None = None) -> None:
-    """Create a directory that does not exist. Only root applies `owner`."""
+    """Create a new directory. Only root applies `owner`."""
     with _new_directory(path, 0o750 if mode is None else 0o700) as descriptor:
         if owner is not None and os.geteuid() == 0:
             os.fchown(descriptor, *owner)
@@ -126,7 +132,10 @@ def make_directories(path: Path, mode: int | None = None, owner: Owner | None = 
 
 
 def make_link(path: Path, target: str, owner: Owner) -> None:
-    """Create a link. No other user can reach it while it is root's, because root would trust it later."""
+    """Create a symbolic link for `owner`.
+
+    It is inaccessible while root owns it, because root would trust it later.
+    """
     if os.geteuid() != 0:
         path.symlink_to(target)
         return
@@ -154,7 +163,7 @@ def _new_directory(path: Path, mode: int) -> Iterator[int]:
 
 
 def _open_without_links(directory: Path) -> int:
-    """Open an absolute path. Raises `NotADirectoryError` at a link."""
+    """Open a directory by its absolute path. Raises `NotADirectoryError` if the path contains a link."""
     folder = os.open("/", STEP)
     for name in directory.parts[1:]:
         try:
@@ -168,14 +177,17 @@ def _open_without_links(directory: Path) -> int:
 
 
 def _resolve(real: Path, path: Path, links: list[Path]) -> Path:
-    """Resolve `path` from the directory `real`, which has no links. `links`: those followed so far."""
+    """Resolve `path` relative to the link-free directory `real`.
+
+    `links` collects the links that were followed.
+    """
     for name in path.parts:
         real = real.parent if name == ".." else _follow(real / name, links)
     return real
 
 
 def _follow(path: Path, links: list[Path]) -> Path:
-    """Return where `path` leads. Only its last name may be a link."""
+    """Resolve `path`, in which only the last component may be a link."""
     try:
         folder = _open_without_links(path.parent)
     except FileNotFoundError:

@@ -1,4 +1,7 @@
-"""`gateway backup FILE`: configuration and state of a gateway, which may be running, in one file."""
+"""`gateway backup FILE`: writes a gateway's configuration and state to one file.
+
+The gateway may be running.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,7 @@ PARTIAL: Final = ".partial"
 
 
 class Saved(msgspec.Struct, frozen=True, kw_only=True):
-    """What was written."""
+    """A summary of a backup that has been written."""
 
     head: Head
     config_files: int
@@ -64,24 +67,25 @@ def save(
     with_objects: bool = False,
     wall_ns: Callable[[], int] = time.time_ns,
 ) -> Saved:
-    """Write `file`: under another name first, synced, then renamed. Raises `GatewayError`.
+    """Write a backup to a temporary file, sync it and rename it to `file`. Raises `GatewayError`.
 
-    With a passphrase it is encrypted. Without, documents and patients are left out: see `Head.personal`.
-    `with_objects`: what the storage platform on this machine keeps of them, too.
+    With a passphrase, it is encrypted. Without one, documents and patient data are omitted: see
+    `Head.personal`. `with_objects` includes the object chunks that the storage platform keeps on this
+    machine.
     """
     if file.exists() and not (file.is_file() and (not file.stat().st_size or is_backup(file))):
-        raise BackupError(f"{file} is there and is no backup: choose another name")
+        raise BackupError(f"{file} exists and is not a backup: choose another name")
     if (state / INTENT).exists():
         raise BackupError(f"a restore into {state} is not finished: run `gateway restore --finish` first")
-    known = kinds()
+    plugin_kinds = kinds()
     reads = RootReads(state, config)
     try:
         with reads.applied():
-            inventory = read_inventory(config, known)
+            inventory = read_inventory(config, plugin_kinds)
     except ConfigError as error:
         raise ConfigError(
-            f"{error}\nno backup was made, because the configuration says where the journal and the secrets"
-            " are: correct it (see `gateway check`), or name the right one with --config"
+            f"{error}\nno backup was made, because the configuration is needed to locate the journal and the "
+            "secrets: correct it (see `gateway check`), or select another with --config"
         ) from error
     partial = file.with_name(file.name + PARTIAL)
     collected = Collected(reads)
@@ -89,26 +93,26 @@ def save(
         created_ns = wall_ns()
         epoch = max(NumberFile(_journal(state, inventory) / "epoch", filesystem=RealFileSystem()).read())
         allow_many_files()
-        made = {path.resolve() for path in (file, partial)}
-        own = made | {path.resolve() for path in (state, _journal(state, inventory))}
-        is_config = made | {config.resolve()}
+        output_paths = {path.resolve() for path in (file, partial)}
+        not_config = output_paths | {path.resolve() for path in (state, _journal(state, inventory))}
+        not_state = output_paths | {config.resolve()}
         collect_state(
             collected,
             state,
             inventory,
             with_secrets=with_secrets,
-            leave_out=lambda path: path.resolve() in is_config,
+            leave_out=lambda path: path.resolve() in not_state,
         )
         collect_config(
             collected,
             config,
             inventory,
             with_secrets=with_secrets,
-            leave_out=lambda path: path.resolve() in own,
+            leave_out=lambda path: path.resolve() in not_config,
         )
         has_console = _collect_console(collected, console_home(state), with_secrets=with_secrets)
         if not passphrase:
-            leave_out_personal(collected, known.documents)
+            leave_out_personal(collected, plugin_kinds.documents)
         head = Head(
             version=version,
             gateway=inventory.gateway,
@@ -128,8 +132,8 @@ def save(
         objects = storage_home(state) if with_objects else None
         return _write(file, partial, head, collected, passphrase, objects, owners=_owners(collected, config))
     except OSError as error:
-        where = error.filename or file
-        raise BackupError(f"{where}: {error.strerror or error}: no backup was made") from error
+        failed_path = error.filename or file
+        raise BackupError(f"{failed_path}: {error.strerror or error}: no backup was made") from error
     finally:
         collected.close()
 
@@ -144,11 +148,11 @@ def _owners(collected: Collected, config: Path) -> dict[str, str]:
     return {name: owner_name(config.joinpath(*name.split("/")[1:]).stat()) for name in names}
 
 
-def _collect_console(into: Collected, home: Path, *, with_secrets: bool) -> bool | None:
+def _collect_console(into: Collected, console_dir: Path, *, with_secrets: bool) -> bool | None:
     """Add the console's certificates and keys. Return whether it has any; None if only root can tell."""
-    if home.is_dir() and not os.access(home, os.R_OK | os.X_OK):
+    if console_dir.is_dir() and not os.access(console_dir, os.R_OK | os.X_OK):
         return None
-    paths = console_certificates(home)
+    paths = console_certificates(console_dir)
     for path in paths if with_secrets else ():
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
         size = os.fstat(descriptor).st_size
@@ -173,15 +177,15 @@ def _write(
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
-            raise BackupError(f"another backup to {file} is under way: wait for it") from error
+            raise BackupError(f"another backup to {file} is in progress: wait for it to finish") from error
         if os.fstat(descriptor).st_nlink == 0 or not os.path.samestat(os.fstat(descriptor), partial.stat()):
             raise BackupError(f"another backup to {file} has just ended: try again")
         os.ftruncate(descriptor, 0)
         os.fchmod(descriptor, 0o600)
         try:
             archive = ArchiveWriter(descriptor, head, passphrase=passphrase)
-            for one in sorted(collected.files, key=lambda one: one.name):
-                archive.add(one.name, one.size, one.mode, one.chunks(), owner=one.owner)
+            for source in sorted(collected.files, key=lambda source: source.name):
+                archive.add(source.name, source.size, source.mode, source.chunks(), owner=source.owner)
             own_files = len(archive.items)
             copied = Copied() if objects is None else copy_objects(archive, objects)
             archive.finish(collected.directories, owners)
@@ -193,14 +197,14 @@ def _write(
     finally:
         os.close(descriptor)
     RealFileSystem().sync_directory(file.absolute().parent)
-    own = archive.items[:own_files]
-    state_files = sum(1 for item in own if not item.name.startswith(("config/", "outside/")))
+    file_items = archive.items[:own_files]
+    state_files = sum(1 for item in file_items if not item.name.startswith(("config/", "outside/")))
     return Saved(
         head=head,
-        config_files=len(own) - state_files,
+        config_files=len(file_items) - state_files,
         state_files=state_files,
         raw_bytes=archive.raw_bytes,
         size=archive.size,
         objects=copied,
-        has_console_certificate=any(item.name.startswith(f"{CONSOLE_MEMBER}/") for item in own),
+        has_console_certificate=any(item.name.startswith(f"{CONSOLE_MEMBER}/") for item in file_items),
     )

@@ -1,4 +1,4 @@
-"""Writes the content of a backup next to its targets, with owners and modes, before the switch."""
+"""Writes the content of a backup next to its targets, with owners and modes, before they are swapped."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ from gateway.features.backup.root_writes import (
 from gateway.features.backup.summed import write_all
 from gateway.features.backup.swap import remove_tree, staged_path
 
-LINK_FROM_BYTES: Final = 1 << 20  # larger files that stay are linked, so that they need no room twice
+# larger preserved files are hard-linked instead of copied, to save disk space
+LINK_FROM_BYTES: Final = 1 << 20
 _CREATE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL
 
 _files = RealFileSystem()
@@ -55,12 +56,12 @@ class Staging:
         }
 
     def discard(self) -> None:
-        """Remove everything that is staged, also by an earlier restore."""
+        """Remove everything that is staged, including leftovers of an earlier restore."""
         for target in self._layout.targets.values():
             remove_tree(staged_path(target.path))
 
     def unpack(self, reader: ArchiveReader, epoch: int) -> None:
-        """Stage the members of the backup, and close `reader`. `epoch`: that of the next run."""
+        """Stage the members of the backup, and close `reader`. `epoch` is the epoch of the next run."""
         layout, objects = self._layout, storage_home(self._layout.state)
         try:
             for target in layout.targets.values():
@@ -69,7 +70,8 @@ class Staging:
                 if layout.top(name) in layout.targets:
                     self._make_directory(name)
             for member in reader.members():
-                if is_object(member.name):  # unused until its key is there, and collected after a day if not
+                # unused until a key refers to it; otherwise garbage-collected after a day
+                if is_object(member.name):
                     restore_object(objects, member, reader)
                 elif member.name in layout.files:
                     self._unpack_file(layout.files[member.name], member, reader)
@@ -90,13 +92,16 @@ class Staging:
         return read_file(self._layout.staged(name))
 
     def rewrite(self, name: str, data: bytes) -> None:
-        """Give a staged file of the backup other content."""
+        """Replace the content of a staged file."""
         mode = next(item.mode for item in self._manifest.files if self._layout.files.get(item.name) == name)
         remove_tree(self._layout.staged(name))
         self._write(name, (data,), mode)
 
     def keep(self, name: str, source: Path) -> None:
-        """Stage a file, link or directory of this machine, with owner and mode but without entries."""
+        """Stage a file, link or directory of this machine with its owner and mode.
+
+        A directory's entries are not copied.
+        """
         path = self._layout.staged(name)
         status, target = status_and_target(source)
         if name != self._layout.top(name) and not path.parent.is_dir():
@@ -184,7 +189,11 @@ class Staging:
         if name != CONFIG and any((owner_ids(owner) or (-1,))[0] == user[0] for owner in inside):
             return user
         path = layout.path(name)
-        existing = next(found for found in (path, *path.parents) if found.exists() and not found.is_symlink())
+        existing = next(
+            candidate
+            for candidate in (path, *path.parents)
+            if candidate.exists() and not candidate.is_symlink()
+        )
         if not existing.is_relative_to(layout.config) or (existing != path and existing.stat().st_uid == 0):
             return user
         return _ids(existing.stat())
@@ -195,7 +204,10 @@ def _ids(status: os.stat_result) -> tuple[int, int]:
 
 
 def _link(source: Path, path: Path) -> bool:
-    """Return False where there can be no hard link: across file systems, or to another user's file."""
+    """Create a hard link.
+
+    Return False if that is impossible: across file systems, or to another user's file.
+    """
     try:
         with pinned(source) as old, pinned(path) as new:
             os.link(old, new, follow_symlinks=False)
@@ -205,7 +217,7 @@ def _link(source: Path, path: Path) -> bool:
 
 
 def _copy(source: Path, path: Path) -> None:
-    """Copy content, mode and owner of the file that was really opened."""
+    """Copy a file's content, with the mode and owner read from its open descriptor."""
     with open(open_file(source, os.O_RDONLY), "rb") as old, open(open_file(path, _CREATE), "wb") as new:
         status = os.fstat(old.fileno())
         shutil.copyfileobj(old, new)

@@ -1,4 +1,4 @@
-"""What users write of `notify`: who is told of alarms by mail, webhook and MQTT."""
+"""The `notify` section: the recipients of alarm notifications by mail, webhook and MQTT."""
 
 from __future__ import annotations
 
@@ -31,18 +31,18 @@ _SECRET_HEADERS: Final = Secret(
 
 
 class MailServer(Model):
-    """Where mails are handed in."""
+    """The SMTP server through which mail is sent."""
 
     server: Annotated[HostPort, Host(default_port=587, port_low=1)] = Field(
         description="Host and port. Default port: 587."
     )
     tls: Literal["starttls", "always", "off"] = Field(
         "starttls",
-        description="starttls: encrypted once connected, as on port 587; always: from the beginning, as on "
-        "port 465; off: never.",
+        description="starttls: upgrade the connection to TLS, as on port 587; always: use TLS from the "
+        "start, as on port 465; off: no encryption.",
     )
-    sender: Text = Field(alias="from", description="Address of the sender.")
-    username: Text | None = Field(None, description="User name, if the server wants one.")
+    sender: Text = Field(alias="from", description="Sender address.")
+    username: Text | None = Field(None, description="User name, if the server requires authentication.")
     password_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="File with the password, or credential:NAME."
     )
@@ -61,21 +61,22 @@ class MailServer(Model):
 
 
 class MessageTopic(Model):
-    """Where messages are published."""
+    """The uplink and topic on which notifications are published."""
 
     uplink: Name = Field(description="Name of the uplink.")
     topic: Text = Field(min_length=1, description="Topic. It can contain {gateway} and {site}.")
 
 
 class Recipient(Model):
-    """Who is told, of what, and when."""
+    """A notification recipient: the delivery channel, the alarms it receives, and when."""
 
     mail: list[Text] = Field([], max_length=50, description="Mail addresses.")
     webhook: Annotated[Text, Secret()] | None = Field(
-        None, description="Address to which messages are posted as JSON: `https://pager.example/gw1`."
+        None,
+        description="URL to which notifications are posted as JSON, such as `https://pager.example/gw1`.",
     )
     secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
-        None, description="File with the secret that signs what is sent to the webhook."
+        None, description="File with the secret for signing webhook requests."
     )
     token_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None,
@@ -97,10 +98,11 @@ class Recipient(Model):
     )
     mqtt: MessageTopic | None = Field(
         None,
-        description="Topic on which messages are published as JSON: `{uplink: cloud, topic: pager/gw1}`.",
+        description="Topic on which notifications are published as JSON, such as `{uplink: cloud, topic: "
+        "pager/gw1}`.",
     )
-    priority: Priority = Field("high", description="Lowest priority of the alarms.")
-    match: Patterns = Field(("*/*",), description="Patterns of device/tag, as in `publish`.")
+    priority: Priority = Field("high", description="Lowest alarm priority that is sent.")
+    match: Patterns = Field(("*/*",), description="device/tag patterns, as in `publish`.")
     after_ns: Annotated[int, Duration(high="1d")] = Field(
         "0s",
         validate_default=True,
@@ -108,7 +110,9 @@ class Recipient(Model):
         description="How long an alarm must stay unacknowledged before the recipient is notified.",
     )
     repeat_ns: Annotated[int, Duration("1m", "7d")] | None = Field(
-        None, alias="repeat", description="Time between reminders until it is acknowledged. Default: none."
+        None,
+        alias="repeat",
+        description="Interval between reminders until the alarm is acknowledged. Default: no reminders.",
     )
     hours: DayHours | None = Field(
         None,
@@ -121,28 +125,35 @@ class Recipient(Model):
 
     def problems(self) -> Iterable[Problem]:
         if len(self.ways) != 1:
-            found = " and ".join(self.ways) or "no mail, webhook or mqtt"
-            yield Problem((), found, "one of mail, webhook and mqtt")
-        for number, one in enumerate(self.mail):
-            if not _ADDRESS.fullmatch(one):
-                yield Problem(("mail", number), one, "a mail address such as anna@plant.example")
+            description = " and ".join(self.ways) or "no mail, webhook or mqtt"
+            yield Problem((), description, "exactly one of mail, webhook and mqtt")
+        for number, address in enumerate(self.mail):
+            if not _ADDRESS.fullmatch(address):
+                yield Problem(("mail", number), address, "a mail address such as anna@plant.example")
         if self.webhook is None:
             for key in ("secret_file", "token_file", "headers", "body", "ca"):
                 if getattr(self, key) not in (None, {}):
                     yield Problem((key,), f"{key} without webhook", f"webhook, or no {key}")
             return
         if not _is_http_url(self.webhook):
-            yield Problem(("webhook",), self.webhook, "an address such as https://pager.example/gw1")
+            yield Problem(("webhook",), self.webhook, "a URL such as https://pager.example/gw1")
         yield from template_problems(self.headers, self.body, has_token=self.token_file is not None)
 
     @property
     def ways(self) -> list[str]:
-        """Of mail, webhook and mqtt, those by which they are told. A sound recipient has one."""
-        given = {"mail": bool(self.mail), "webhook": self.webhook is not None, "mqtt": self.mqtt is not None}
-        return [way for way, is_given in given.items() if is_given]
+        """The configured delivery channels: mail, webhook or mqtt. A valid recipient has exactly one."""
+        configured = {
+            "mail": bool(self.mail),
+            "webhook": self.webhook is not None,
+            "mqtt": self.mqtt is not None,
+        }
+        return [channel for channel, is_given in configured.items() if is_given]
 
     def is_told_at(self, weekday: int, minute: int) -> bool:
-        """Whether now. `weekday`: 0 is Monday; `minute` of the day."""
+        """Return whether the recipient is notified at this time.
+
+        Monday is 0, and `minute` counts from midnight.
+        """
         if self.days and _DAYS[weekday] not in self.days:
             return False
         return self.hours is None or self.hours.has(minute)
@@ -157,7 +168,7 @@ def _is_http_url(url: str) -> bool:
 
 
 def port_fault(url: str) -> str:
-    """Return why no request can go to the port of a URL, or "" if one can."""
+    """Return an error message if the URL's port is invalid, otherwise ""."""
     try:
         is_valid = urlsplit(url).port != 0
     except ValueError:
@@ -166,10 +177,10 @@ def port_fault(url: str) -> str:
 
 
 class NotifySection(Model):
-    """Who is told of alarms."""
+    """Alarm notifications: the mail server and the recipients."""
 
-    server: MailServer | None = Field(None, description="The server for mails.")
-    console: Text = Field("", description="Address of the web console, for the links in messages.")
+    server: MailServer | None = Field(None, description="The SMTP server for mail.")
+    console: Text = Field("", description="URL of the web console, for the links in notifications.")
     to: dict[Name, Recipient] = Field(
         default_factory=dict, description="The recipients, by name: people, groups or services."
     )
@@ -177,20 +188,22 @@ class NotifySection(Model):
     def problems(self) -> Iterable[Problem]:
         if self.server is not None:
             yield from (
-                Problem(("server", *one.path), one.found, one.expected) for one in self.server.problems()
+                Problem(("server", *problem.path), problem.found, problem.expected)
+                for problem in self.server.problems()
             )
         for name, recipient in self.to.items():
             yield from (
-                Problem(("to", name, *one.path), one.found, one.expected) for one in recipient.problems()
+                Problem(("to", name, *problem.path), problem.found, problem.expected)
+                for problem in recipient.problems()
             )
             if recipient.mail and self.server is None:
                 yield Problem(
-                    ("to", name, "mail"), "mail without a server", "notify: {server: …} beside `to`"
+                    ("to", name, "mail"), "mail without a server", "notify: {server: …} alongside `to`"
                 )
 
 
 class NotifySpec(msgspec.Struct, frozen=True, kw_only=True):
-    """The section with the paths of its files made absolute."""
+    """The `notify` section with absolute file paths."""
 
     server: MailServer | None
     console: str
@@ -198,13 +211,13 @@ class NotifySpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_notify(reading: Reading) -> NotifySpec | None:
-    """Return the section with absolute paths and with topics as they are sent, if it has recipients."""
-    section, node, faults = reading.model(NotifySection), reading.node, reading.faults
+    """Return the section with absolute paths and expanded topics, or None if it has no recipients."""
+    section, node, errors = reading.model(NotifySection), reading.node, reading.faults
     if section is None or not section.to or not isinstance(node, MappingNode):
         return None
     server, recipients = section.server, dict(section.to)
     if server is not None:
-        server = with_files(server, node.items["server"], node.places["server"], faults)
+        server = with_files(server, node.items["server"], node.places["server"], errors)
     listed = node.items["to"]
     assert isinstance(listed, MappingNode)
     for name, recipient in recipients.items():
@@ -216,5 +229,5 @@ def read_notify(reading: Reading) -> NotifySpec | None:
             )
             mqtt = mqtt.model_copy(update={"topic": topic})
             recipient = recipient.model_copy(update={"mqtt": mqtt})
-        recipients[name] = with_files(recipient, written, listed.places[name], faults)
+        recipients[name] = with_files(recipient, written, listed.places[name], errors)
     return NotifySpec(server=server, console=section.console.rstrip("/"), to=recipients)

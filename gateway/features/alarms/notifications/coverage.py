@@ -1,4 +1,4 @@
-"""A recipient's filter, and which alarms of a configuration pass the filter of any recipient."""
+"""Recipients' alarm filters, and an analysis of which configured alarms reach any recipient."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ class AlarmFilter:
         return self._match.covers(device, tag)
 
     def accepts(self, source: str, priority: AlarmPriority) -> bool:
-        """Return whether the recipient is notified of such an alarm."""
+        """Return whether the recipient is notified of an alarm with this source and priority."""
         return priority >= self.least and self.covers(source)
 
 
 class Coverage(msgspec.Struct, frozen=True, kw_only=True):
     """The result of passing all alarms of a configuration through all filters."""
 
-    configured: int  # the number of alarms of tags and devices
+    configured: int  # the number of configured tag and device alarms
     accepted: dict[str, int]  # how many of them each recipient gets
     unmatched: dict[str, Problem]  # by recipient: why it matches no alarm
     unreachable: tuple[Problem, ...]  # alarms that reach no recipient
@@ -52,22 +52,22 @@ class _Alarm(NamedTuple):
 
 
 def coverage_of(site: Site, fault_sources: Iterable[str]) -> Coverage:
-    """Compute the coverage of a site with a `notify` section. `fault_sources`: as in `FaultSources`."""
+    """Compute the coverage of a site with a `notify` section. For `fault_sources`, see `FaultSources`."""
     notify = site.section(NotifySpec)
     assert notify is not None
     filters = {name: AlarmFilter(recipient) for name, recipient in notify.to.items()}
     alarms = list(_configured_alarms(site))
     accepted = {
-        name: [alarm for alarm in alarms if own.accepts(alarm.source, alarm.priority)]
-        for name, own in filters.items()
+        name: [alarm for alarm in alarms if alarm_filter.accepts(alarm.source, alarm.priority)]
+        for name, alarm_filter in filters.items()
     }
     reached = set().union(*accepted.values())
     missed = [alarm for alarm in alarms if alarm not in reached]
     reported = list(_reported_alarms(site, fault_sources))
     unmatched = {
         name: problem
-        for name, own in filters.items()
-        if not accepted[name] and (problem := _unmatched(name, own, missed, reported)) is not None
+        for name, alarm_filter in filters.items()
+        if not accepted[name] and (problem := _unmatched(name, alarm_filter, missed, reported)) is not None
     }
     # Of the system alarms, only this one means that data has stopped and is below the default `priority`.
     uplinks = [_Alarm(uplink_source(name), "line down", AlarmPriority.MEDIUM) for name in site.uplinks]
@@ -79,7 +79,7 @@ def coverage_of(site: Site, fault_sources: Iterable[str]) -> Coverage:
         ]
     return Coverage(
         configured=len(alarms),
-        accepted={name: len(own) for name, own in accepted.items()},
+        accepted={name: len(matched) for name, matched in accepted.items()},
         unmatched=unmatched,
         unreachable=tuple(_unreachable(missed, list(filters.values()))),
     )
@@ -95,7 +95,9 @@ def _configured_alarms(site: Site) -> Iterator[_Alarm]:
 
 
 def _reported_alarms(site: Site, fault_sources: Iterable[str]) -> Iterator[_Alarm]:
-    """Yield a stand-in with the highest possible priority for each source of system alarms and faults."""
+    """Yield a placeholder alarm with the highest possible priority for each source of system alarms and
+    faults.
+    """
     yield _Alarm(site.name, FLOOD, AlarmPriority.HIGH)
     for source in fault_sources:
         can_be_urgent = source == site.name or source in site.devices
@@ -103,30 +105,39 @@ def _reported_alarms(site: Site, fault_sources: Iterable[str]) -> Iterator[_Alar
 
 
 def _unmatched(
-    name: str, own: AlarmFilter, missed: Sequence[_Alarm], reported: Sequence[_Alarm]
+    name: str, alarm_filter: AlarmFilter, missed: Sequence[_Alarm], reported: Sequence[_Alarm]
 ) -> Problem | None:
-    """Explain a recipient that gets no configured alarm, unless it is plausibly meant for the others."""
-    path, least = ("notify", "to", name), own.least.name.lower()
-    below = [one for one in missed if own.covers(one.source)]
+    """Return a warning about a recipient that gets no configured alarm.
+
+    Return None if it is plausibly meant for system alarms or device faults.
+    """
+    path, least = ("notify", "to", name), alarm_filter.least.name.lower()
+    below = [alarm for alarm in missed if alarm_filter.covers(alarm.source)]
     if below:
-        highest = max(one.priority for one in below).name.lower()
-        found = f"recipient {name} with priority {least}, which matches no alarm of a tag or device"
-        return Problem((*path, "priority"), found, f"priority: {highest}, or alarms with priority: {least}")
-    if any(own.accepts(one.source, one.priority) for one in reported):
+        highest = max(alarm.priority for alarm in below).name.lower()
+        description = f"recipient {name} with priority {least}, which matches no alarm of a tag or device"
+        return Problem(
+            (*path, "priority"), description, f"priority: {highest}, or alarms with priority: {least}"
+        )
+    if any(alarm_filter.accepts(alarm.source, alarm.priority) for alarm in reported):
         return None
-    found = f"recipient {name}, which matches no alarm"
-    return Problem((*path, "match"), found, f"a match that covers an alarm with priority {least} or higher")
+    description = f"recipient {name}, which matches no alarm"
+    return Problem(
+        (*path, "match"), description, f"a match that covers an alarm with priority {least} or higher"
+    )
 
 
 def _unreachable(missed: Sequence[_Alarm], filters: Sequence[AlarmFilter]) -> Iterator[Problem]:
     groups: dict[tuple[AlarmPriority, bool], list[str]] = {}
-    for one in missed:
-        is_covered = any(own.covers(one.source) for own in filters)
-        groups.setdefault((one.priority, is_covered), []).append(f"{one.source}:{one.condition}")
+    for alarm in missed:
+        is_covered = any(alarm_filter.covers(alarm.source) for alarm_filter in filters)
+        groups.setdefault((alarm.priority, is_covered), []).append(f"{alarm.source}:{alarm.condition}")
     for (priority, is_covered), names in sorted(groups.items(), reverse=True):
-        word, more = priority.name.lower(), len(names) - _NAMES_SHOWN
+        priority_name, more = priority.name.lower(), len(names) - _NAMES_SHOWN
         listed = ", ".join(names[:_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
         count = "1 alarm" if len(names) == 1 else f"{len(names)} alarms"
-        found = f"{count} with priority {word} that can reach no recipient ({listed})"
-        expected = f"a recipient with priority: {word}" + ("" if is_covered else " and a match for the alarm")
-        yield Problem(("notify", "to"), found, expected)
+        description = f"{count} with priority {priority_name} that can reach no recipient ({listed})"
+        expected = f"a recipient with priority: {priority_name}" + (
+            "" if is_covered else " and a match for the alarm"
+        )
+        yield Problem(("notify", "to"), description, expected)

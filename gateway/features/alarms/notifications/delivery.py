@@ -1,4 +1,4 @@
-"""One attempt to deliver a message by mail, webhook or MQTT."""
+"""Makes a single attempt to deliver a notification by mail, webhook or MQTT."""
 
 from __future__ import annotations
 
@@ -30,25 +30,26 @@ from gateway.features.alarms.notifications.webhook import post
 _log = logging.getLogger("gateway.notify")
 T = TypeVar("T")
 
-# Limit (Notifications): `{text}` in a webhook's template. Slack and ntfy do not show much longer texts.
+# Limit (Notifications): Length of `{text}` in a webhook template. Slack and ntfy do not show much longer
+# texts.
 # Beyond: The remaining alarms follow in the next messages.
 TEXT_BYTES_MAX: Final = 3000
 
 
 class AlarmMessage(msgspec.Struct, frozen=True, kw_only=True):
-    """The JSON that is posted or published."""
+    """The JSON payload that is posted to a webhook or published over MQTT."""
 
     type: str = "alarms"  # or "test"
-    id: str  # the same in a retry
+    id: str  # unchanged in a retry
     gateway: str
     site: str
     time: str
     alarms: tuple[Piece, ...] = ()
-    more: int = 0  # entries that follow in later messages
+    more: int = 0  # number of entries that follow in later messages
 
 
 class Message(msgspec.Struct, frozen=True, kw_only=True):
-    """What is to be sent. A test has a `test_text` and no entries."""
+    """A notification to send. A test message has a `test_text` and no entries."""
 
     id: str
     wall_ns: int
@@ -65,16 +66,19 @@ class Courier:
         self._server: Final = server
         self._publish: Final = publish
 
-    def fits(self, recipient: Recipient, pieces: Sequence[Piece]) -> bool:
+    def fits(self, recipient: Recipient, entries: Sequence[Piece]) -> bool:
         """Return whether these entries fit into one message."""
         if recipient.body is None:
             return True
-        return len(body(self.sender, pieces, more=999_999).encode()) <= TEXT_BYTES_MAX
+        return len(body(self.sender, entries, more=999_999).encode()) <= TEXT_BYTES_MAX
 
     async def send(
         self, recipient: Recipient, addresses: Sequence[str], message: Message
     ) -> dict[str, Rejection]:
-        """Send a message and return the addresses that did not get it. Only cancellation raises."""
+        """Send a message and return a rejection for each address that did not get it.
+
+        Raises only on cancellation.
+        """
         try:
             return await self._send(recipient, addresses, message)
         except ContentRefused as error:
@@ -85,7 +89,7 @@ class Courier:
             reason = str(error)
         except Exception as error:  # noqa: BLE001 - any failure must lead to a backoff and an alarm
             _log.exception("unexpected error while sending a notification")
-            reason = f"unexpected {type(error).__name__}; the log has the details"
+            reason = f"unexpected {type(error).__name__}: see the log for details"
         return dict.fromkeys(addresses, Rejection(reason))
 
     async def _send(
@@ -102,7 +106,7 @@ class Courier:
         return {}
 
     def _texts(self, message: Message) -> tuple[str, str]:
-        """Return the subject and the text."""
+        """Return the subject and the body text of a message."""
         if not message.pieces:
             return f"[{self.sender.gateway}] test", message.test_text
         return subject(self.sender, message.pieces), body(self.sender, message.pieces, more=message.more)
@@ -120,12 +124,12 @@ class Courier:
 
     def _post(self, recipient: Recipient, message: Message) -> None:
         payload = self._payload(message)
-        line, text = self._texts(message)
-        # A test sounds like the least urgent alarm that passes the filter, and "over" is never loud.
+        subject_line, text = self._texts(message)
+        # A test has the lowest priority that passes the filter. Cleared alarms never raise the priority.
         least = AlarmPriority.LOW if message.pieces else AlarmPriority[recipient.priority.upper()]
-        priority = max([piece.priority for piece in message.pieces if piece.what != "over"], default=least)
+        priority = max([entry.priority for entry in message.pieces if entry.what != "over"], default=least)
         values = msgspec.structs.asdict(payload) | {
-            "subject": line,
+            "subject": subject_line,
             "text": text.encode()[:TEXT_BYTES_MAX].decode(errors="ignore"),
             "priority": priority.name.lower(),
             "level": priority + 1,
@@ -148,10 +152,12 @@ def _token(file: str | None) -> str | None:
         return None
     token = read_secret(Path(file)).strip().decode("latin-1")
     if not (token and token.isascii() and token.isprintable()):
-        raise NotSent(f"{file}: expected a token in one line of ASCII")
+        raise NotSent(f"{file}: expected a token as a single line of ASCII")
     return token
 
 
 async def _in_thread(send: Callable[[], T]) -> T:
-    """Use a thread of its own, so that a server that hangs delays neither other recipients nor shutdown."""
+    """Run `send` in a dedicated thread, so that a hanging server delays neither other recipients nor
+    shutdown.
+    """
     return await BlockingCall("notify", send).result()

@@ -1,4 +1,4 @@
-"""Reconciliation of the alarms' current states with what a recipient has been sent. No I/O.
+"""Reconciles the alarms' current states with the notifications that a recipient has been sent. No I/O.
 
 `Ledger.observe` is idempotent: it depends on an alarm's state and not on the change that led to it. The same
 code therefore handles a change, a reload and a restart. Differences become entries in the `Outbox`.
@@ -24,61 +24,63 @@ _DUE_PER_SECOND: Final = 1000  # in a larger flood, the least urgent alarms are 
 
 
 class Now(NamedTuple):
-    """The current time by both clocks."""
+    """The current time on the wall clock and the monotonic clock."""
 
     wall_ns: int
     monotonic_ns: int
 
 
 class Record(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """What a recipient knows of one alarm, counting the entries that are still in the outbox."""
+    """The notification state of one alarm for one recipient. Entries still in the outbox count as sent."""
 
     onset: int  # `onset_sequence` of the occurrence; 0 if an older release did not save it
     priority: AlarmPriority
-    text: str = ""  # for the last message, if the alarm no longer exists by then
+    text: str = ""  # for the final notification, if the alarm no longer exists by then
     needs_attention: bool = False
-    due_ns: int | None = None  # of the next notification: monotonic in memory, wall-clock time on disk
+    due_ns: int | None = None  # time of the next notification: monotonic in memory, wall-clock on disk
     is_announced: bool = False  # this occurrence was reported as new
-    is_open: bool = False  # the last notification was not "over"
+    is_open: bool = False  # the recipient has not yet been notified that the alarm cleared
     was_latched: bool = False  # the last notification reported a latched alarm
 
 
 class SavedLedger(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A ledger on disk. Older releases read and write only `told` and `waiting`."""
 
-    told: dict[str, int] = {}  # the onset of each open alarm
+    told: dict[str, int] = {}  # onset sequence of each open alarm
     waiting: tuple[Piece, ...] = ()
     records: dict[str, Record] | None = None
-    addresses: tuple[str, ...] | None = None  # None: all of the recipient
+    addresses: tuple[str, ...] | None = None  # None: all of the recipient's addresses
     failures: int = 0
     fault: str = ""
-    others: tuple[SavedLedger, ...] = ()  # of the recipient's addresses that have missed messages
+    others: tuple[SavedLedger, ...] = ()  # ledgers of the addresses that have missed messages
 
     def undelivered(self) -> SavedLedger:
         """Return only the alarms with undelivered entries, for an address that replaces this ledger's."""
-        names = {piece.alarm.name for piece in self.waiting}
-        records = {name: one for name, one in (self.records or {}).items() if name in names}
+        names = {entry.alarm.name for entry in self.waiting}
+        records = {name: record for name, record in (self.records or {}).items() if name in names}
         return SavedLedger(waiting=self.waiting, records=records)
 
 
 class Ledger:
-    """The records and the outbox of one recipient, or of those of its addresses that got the same mails."""
+    """The notification records and outbox of one recipient, or of those of its addresses that received the
+    same mails.
+    """
 
     def __init__(
         self, recipient: Recipient, addresses: tuple[str, ...], saved: SavedLedger, now: Now
     ) -> None:
-        """Restore `saved`. Call `reconcile` next."""
+        """Restore the ledger from `saved`. Call `reconcile` next."""
         self.addresses = addresses
         self.outbox: Final = Outbox(saved.waiting)
         if saved.waiting:
             self.outbox.failures, self.outbox.fault = saved.failures, saved.fault
         self.is_on_duty = False  # within the recipient's `hours` and `days`
-        self.has_changed = False  # since it was saved
+        self.has_changed = False  # since the last save
         self._recipient: Final = recipient
         self._filter: Final = AlarmFilter(recipient)
         self._records: Final = dict(self._restore(saved, now))
         self._unverified: set[str] = set()  # recorded alarms whose state is not known yet
-        self._next_due_ns: int | None = 0  # no record is due before; None: none will be
+        self._next_due_ns: int | None = 0  # no record is due before this time; None if none is scheduled
 
     def _restore(self, saved: SavedLedger, now: Now) -> Iterable[tuple[str, Record]]:
         after_ns, repeat_ns = self._recipient.after_ns, self._recipient.repeat_ns
@@ -86,7 +88,7 @@ class Ledger:
         if records is None:
             least = self._filter.least
             # An undelivered "over" shows that its alarm was reported, although `told` no longer lists it.
-            ended = {piece.alarm.name: 0 for piece in saved.waiting if piece.what == "over"}
+            ended = {entry.alarm.name: 0 for entry in saved.waiting if entry.what == "over"}
             records = {
                 name: Record(
                     onset=onset,
@@ -110,11 +112,11 @@ class Ledger:
         """Return a snapshot that shares nothing mutable with the ledger."""
         offset_ns, replace = now.wall_ns - now.monotonic_ns, msgspec.structs.replace
         return SavedLedger(
-            told={name: one.onset for name, one in self._records.items() if one.is_open},
+            told={name: record.onset for name, record in self._records.items() if record.is_open},
             waiting=tuple(self.outbox),
             records={
-                name: replace(one, due_ns=None if one.due_ns is None else one.due_ns + offset_ns)
-                for name, one in self._records.items()
+                name: replace(record, due_ns=None if record.due_ns is None else record.due_ns + offset_ns)
+                for name, record in self._records.items()
             },
             addresses=self.addresses,
             failures=self.outbox.failures,
@@ -122,16 +124,21 @@ class Ledger:
         )
 
     def is_level_with(self, other: Ledger) -> bool:
-        """Return whether both have delivered everything and know the same, so that one can serve for both."""
-        if any(one.outbox or one.outbox.failures for one in (self, other)):
+        """Return whether both ledgers have delivered everything and have equal records, so that they can be
+        merged.
+        """
+        if any(ledger.outbox or ledger.outbox.failures for ledger in (self, other)):
             return False
         return self._knowledge() == other._knowledge()
 
     def _knowledge(self) -> dict[str, tuple[int, bool, bool]]:
-        return {name: (one.onset, one.is_announced, one.is_open) for name, one in self._records.items()}
+        return {
+            name: (record.onset, record.is_announced, record.is_open)
+            for name, record in self._records.items()
+        }
 
     def reconcile(self, current: Iterable[AlarmState], find: Find, now: Now) -> None:
-        """Compare all records with the list of alarms, `current`."""
+        """Compare all records with `current`, the current alarm list."""
         unlisted = set(self._records)
         for state in current:
             unlisted.discard(state.name)
@@ -159,7 +166,7 @@ class Ledger:
             self.observe(msgspec.structs.replace(state, changed_ns=state.changed_ns or now.wall_ns), now)
 
     def observe(self, state: AlarmState, now: Now) -> None:
-        """Compare one alarm's state with its record."""
+        """Compare one alarm's state with its record, and queue any notification that is due."""
         name = state.name
         record = self._records.get(name)
         needs_attention = (
@@ -202,7 +209,9 @@ class Ledger:
             return
         records = self._records
         due = [
-            name for name, one in records.items() if one.due_ns is not None and one.due_ns <= now.monotonic_ns
+            name
+            for name, record in records.items()
+            if record.due_ns is not None and record.due_ns <= now.monotonic_ns
         ]
         for name in sorted(due, key=lambda name: -records[name].priority)[:_DUE_PER_SECOND]:
             if (state := find(name)) is not None and state.sequence:
@@ -223,5 +232,5 @@ class Ledger:
         record.due_ns = due_ns
         self._next_due_ns = due_ns if self._next_due_ns is None else min(self._next_due_ns, due_ns)
 
-    def _add(self, what: What, state: AlarmState, now: Now) -> None:
-        self.outbox.add(Piece(what=what, alarm=alarm_view(state)), now.monotonic_ns)
+    def _add(self, kind: What, state: AlarmState, now: Now) -> None:
+        self.outbox.add(Piece(what=kind, alarm=alarm_view(state)), now.monotonic_ns)

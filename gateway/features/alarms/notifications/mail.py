@@ -30,19 +30,19 @@ _TOO_LARGE: Final = 552  # in reply to MAIL with a SIZE; RFC 1870 §6.1
 
 
 class NotSent(GatewayError):
-    """No address accepted the message. The text gives the reason."""
+    """No address accepted the notification. The exception's text gives the reason."""
 
 
 class ContentRefused(NotSent):
-    """The receiver refuses this message because of its size or content. It may accept another one."""
+    """The receiver rejected this message because of its size or content. It may accept another one."""
 
 
 class UplinkUnavailable(NotSent):
-    """The uplink has no connection to its broker, or gets no acknowledgement."""
+    """The uplink is not connected to its broker, or received no acknowledgement."""
 
 
 class Rejection(NamedTuple):
-    """Why a message did not reach one address."""
+    """The reason why a message did not reach one address."""
 
     reason: str
     is_permanent: bool = False
@@ -51,15 +51,15 @@ class Rejection(NamedTuple):
 
 
 def send_mail(server: MailServer, to: Sequence[str], subject: str, text: str) -> dict[str, Rejection]:
-    """Submit one mail, and return the addresses that the server rejected. All others have it.
+    """Submit one mail, and return the addresses that the server rejected. It accepted all others.
 
     Raises `NotSent` if the session fails as a whole.
     """
-    with _session(server) as link:
-        refused = _submit(link, server.sender, to, subject, text)
+    with _session(server) as smtp:
+        rejected = _submit(smtp, server.sender, to, subject, text)
     return {
-        address: Rejection(f"{server.server} refuses {address}: {_reply(code, message)}", code >= _PERMANENT)
-        for address, (code, message) in refused.items()
+        address: Rejection(f"{server.server} rejected {address}: {_reply(code, message)}", code >= _PERMANENT)
+        for address, (code, message) in rejected.items()
     }
 
 
@@ -75,57 +75,57 @@ def _session(server: MailServer) -> Iterator[smtplib.SMTP]:
     try:
         context = trusting(file=server.ca)
         implicit = context if server.tls == "always" else None
-        with contextlib.closing(BoundedSmtp(host, port, timeout_s=TIMEOUT_S, context=implicit)) as link:
+        with contextlib.closing(BoundedSmtp(host, port, timeout_s=TIMEOUT_S, context=implicit)) as smtp:
             if server.tls == "starttls":
-                link.starttls(context=context)
-            link.ehlo_or_helo_if_needed()
+                smtp.starttls(context=context)
+            smtp.ehlo_or_helo_if_needed()
             if server.username is not None and server.password_file is not None:
-                _log_in(link, server.username, read_secret(Path(server.password_file)))
-            yield link
+                _log_in(smtp, server.username, read_secret(Path(server.password_file)))
+            yield smtp
             with contextlib.suppress(OSError):  # the mail is accepted; a retry would duplicate it
-                link.quit()
+                smtp.quit()
     except (OSError, UnicodeError) as error:  # SMTPException is an OSError
         failure = ContentRefused if _is_about_content(error) else NotSent
         raise failure(f"{server.server}: {_reason(error)}") from error
 
 
 def read_secret(path: Path) -> bytes:
-    """Read a password or token without its byte order mark and line end. Raises `NotSent`."""
+    """Read a password or token file, stripping any byte order mark and trailing newline. Raises `NotSent`."""
     try:
         return read_whole(path, SECRET_BYTES_MAX).removeprefix(b"\xef\xbb\xbf").rstrip(b"\r\n")
     except OSError as error:
         raise NotSent(f"{path}: {error.strerror or error}") from error
 
 
-def _log_in(link: smtplib.SMTP, username: str, password: bytes) -> None:
+def _log_in(smtp: smtplib.SMTP, username: str, password: bytes) -> None:
     if username.isascii() and password.isascii():
-        link.login(username, password.decode())
+        smtp.login(username, password.decode())
         return
     # smtplib encodes credentials as ASCII, but RFC 4616 specifies UTF-8.
-    mechanisms = link.esmtp_features.get("auth", "").upper().split()
+    mechanisms = smtp.esmtp_features.get("auth", "").upper().split()
     if "PLAIN" in mechanisms:
         mechanism, responses = "PLAIN", [b"\0" + username.encode() + b"\0" + password]
     elif "LOGIN" in mechanisms:
         mechanism, responses = "LOGIN", [username.encode(), password]
     else:
         raise smtplib.SMTPException("a login with non-ASCII characters needs AUTH PLAIN or LOGIN")
-    code, said = link.docmd("AUTH", mechanism)
+    code, reply_text = smtp.docmd("AUTH", mechanism)
     while code == _CHALLENGE and responses:
-        code, said = link.docmd(base64.b64encode(responses.pop(0)).decode())
+        code, reply_text = smtp.docmd(base64.b64encode(responses.pop(0)).decode())
     if code != _AUTHENTICATED:
-        raise smtplib.SMTPAuthenticationError(code, said)
+        raise smtplib.SMTPAuthenticationError(code, reply_text)
 
 
 def _submit(
-    link: smtplib.SMTP, sender: str, to: Sequence[str], subject: str, text: str
+    smtp: smtplib.SMTP, sender: str, to: Sequence[str], subject: str, text: str
 ) -> Mapping[str, tuple[int, bytes]]:
-    """Return the server's reply for each rejected address."""
-    # smtplib would refuse the whole mail because of one address that needs SMTPUTF8.
-    unsupported = () if link.has_extn("smtputf8") else [one for one in to if not one.isascii()]
-    refused = dict.fromkeys(unsupported, (553, b"the server does not support non-ASCII addresses"))
-    addresses = [one for one in to if one not in refused]
+    """Send the mail and return the server's reply for each rejected address."""
+    # smtplib would reject the whole mail because of one address that needs SMTPUTF8.
+    unsupported = () if smtp.has_extn("smtputf8") else [address for address in to if not address.isascii()]
+    rejected = dict.fromkeys(unsupported, (553, b"the server does not support non-ASCII addresses"))
+    addresses = [address for address in to if address not in rejected]
     if not addresses:
-        return refused
+        return rejected
     message = EmailMessage()
     message["From"], message["To"], message["Subject"] = sender, ", ".join(addresses), subject
     message["Date"] = format_datetime(datetime.datetime.now(datetime.UTC))
@@ -133,12 +133,12 @@ def _submit(
     message["Auto-Submitted"] = "auto-generated"  # RFC 3834: suppresses out-of-office replies
     message.set_content(text)
     try:
-        return refused | link.send_message(message, sender, addresses)
+        return rejected | smtp.send_message(message, sender, addresses)
     except smtplib.SMTPRecipientsRefused as error:
-        for code, said in error.recipients.values():
-            if code == _CLOSING:  # the addresses that it had accepted got nothing either
-                raise smtplib.SMTPResponseException(code, said) from error
-        return refused | error.recipients
+        for code, reply_text in error.recipients.values():
+            if code == _CLOSING:  # the addresses that were already accepted get nothing either
+                raise smtplib.SMTPResponseException(code, reply_text) from error
+        return rejected | error.recipients
 
 
 def _is_about_content(error: Exception) -> bool:
@@ -153,6 +153,6 @@ def _reason(error: Exception) -> str:
     return str(error) or type(error).__name__
 
 
-def _reply(code: int, said: bytes | str) -> str:
-    text = said.decode(errors="replace") if isinstance(said, bytes) else said
+def _reply(code: int, reply_text: bytes | str) -> str:
+    text = reply_text.decode(errors="replace") if isinstance(reply_text, bytes) else reply_text
     return f"{code} {' '.join(text.split())[:200]}"

@@ -1,4 +1,4 @@
-"""The settings and peers of recipients. See `Feature.probes`."""
+"""Describes each recipient's settings and how to probe its server. See `Feature.probes`."""
 
 from __future__ import annotations
 
@@ -16,26 +16,29 @@ from gateway.features.alarms.notifications.config import NotifySpec, port_fault
 
 
 def recipients(site: Site, _state: Path, _clock: Clock) -> Iterator[tuple[str, ComponentSettings]]:
-    """Yield each recipient."""
+    """Yield the component ID and the settings of each recipient."""
     notify = site.section(NotifySpec)
     if notify is None:
         return
-    from gateway.features.alarms.notifications.mail import check_server  # only these sites need SMTP
+    # only sites with notifications need SMTP
+    from gateway.features.alarms.notifications.mail import check_server
 
     for name, recipient in notify.to.items():
-        digest, way, server = digest_of(dict(recipient)), recipient.ways[0], notify.server
-        settings = ComponentSettings(digest, way)
+        digest, channel, server = digest_of(dict(recipient)), recipient.ways[0], notify.server
+        settings = ComponentSettings(digest, channel)
         if recipient.mail and server is not None:
             peer = digest_of(dict(server), file_marks(server.password_file, server.ca))
-            settings = ComponentSettings(digest_of(digest, peer), way, peer, partial(check_server, server))
-        elif recipient.webhook is not None and (fault := port_fault(recipient.webhook)):
-            settings = ComponentSettings(digest, way, digest, partial(_fail, fault))
+            settings = ComponentSettings(
+                digest_of(digest, peer), channel, peer, partial(check_server, server)
+            )
+        elif recipient.webhook is not None and (error := port_fault(recipient.webhook)):
+            settings = ComponentSettings(digest, channel, digest, partial(_fail, error))
         elif recipient.webhook is not None:
             url = urlsplit(recipient.webhook)
             has_tls = url.scheme == "https"
             port = url.port or (443 if has_tls else 80)
             target = ProbeTarget(url.hostname or "", port, has_tls, (recipient.ca, None, None))
-            settings = probed(digest, way, target)
+            settings = probed(digest, channel, target)
         yield f"recipient/{name}", settings
 
 

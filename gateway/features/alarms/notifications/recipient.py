@@ -1,7 +1,7 @@
-"""One recipient at run time: its ledgers, and its status and health. No I/O.
+"""The runtime state of one recipient: its ledgers, status and health. No I/O.
 
 A recipient normally has one ledger. If a mail server accepts some addresses and rejects others, the rejected
-ones get a copy of it, so that each address is sent exactly what it has missed. The copies are joined again
+ones get a copy of it, so that each address is sent exactly what it has missed. The copies are merged again
 when they have caught up.
 """
 
@@ -28,32 +28,38 @@ from gateway.features.alarms.notifications.mail import Rejection
 from gateway.features.alarms.payloads import RecipientStatus
 
 FAILING_AFTER: Final = 2  # consecutive failures that raise an alarm
-MQTT_STALL_NS: Final = 2 * STALL_NS  # so that its uplink notices a silent broker first
+MQTT_STALL_NS: Final = 2 * STALL_NS  # longer, so that the uplink detects an unresponsive broker first
 
 
 class RecipientState:
-    """What one recipient has been sent, and what it is still owed."""
+    """Tracks the notifications that one recipient has been sent and those that are still undelivered."""
 
     def __init__(self, name: str, config: Recipient, saved: SavedLedger | None, now: Now) -> None:
-        """Restore `saved`, which may be from another configuration. Call `reconcile` next."""
+        """Restore the state from `saved`, which may be from another configuration. Call `reconcile` next."""
         self.name: Final = name
         self.config: Final = config
-        self.source: Final = f"notify {name}"  # of the alarm about this recipient
+        self.source: Final = f"notify {name}"  # source of the alarm about this recipient
         self.ledgers = list(self._restore(saved or SavedLedger(), now))
         self.sent = 0
-        self._uplink_fault = ""  # the last `fault` that its uplink caused
+        self._uplink_fault = ""  # the last `fault` that was caused by the uplink
         self.last_sent_ns: int | None = None
 
     def _restore(self, saved: SavedLedger, now: Now) -> Iterator[Ledger]:
         new = tuple(dict.fromkeys(self.config.mail)) or ("",)  # a webhook or topic is one unnamed address
         inherited = SavedLedger()
-        for one in (saved, *saved.others):
-            kept = tuple([address for address in new if one.addresses is None or address in one.addresses])
-            new = tuple([address for address in new if address not in kept])
-            if kept:
-                yield Ledger(self.config, kept, one, now)
-            elif len(one.waiting) > len(inherited.waiting):
-                inherited = one.undelivered()  # a corrected address gets what the wrong one missed
+        for saved_ledger in (saved, *saved.others):
+            retained = tuple(
+                [
+                    address
+                    for address in new
+                    if saved_ledger.addresses is None or address in saved_ledger.addresses
+                ]
+            )
+            new = tuple([address for address in new if address not in retained])
+            if retained:
+                yield Ledger(self.config, retained, saved_ledger, now)
+            elif len(saved_ledger.waiting) > len(inherited.waiting):
+                inherited = saved_ledger.undelivered()  # a corrected address gets what the wrong one missed
         if new:
             yield Ledger(self.config, new, inherited, now)
 
@@ -69,18 +75,21 @@ class RecipientState:
             ledger.is_on_duty = is_on_duty
 
     def observe(self, state: AlarmState, now: Now) -> None:
-        """Reconcile one alarm."""
+        """Reconcile one alarm's state with each ledger."""
         for ledger in self.ledgers:
             if self._concerns(ledger, state):
                 ledger.observe(state, now)
 
     def reconcile(self, current: Sequence[AlarmState], find: Find, now: Now) -> None:
-        """Reconcile all alarms."""
+        """Reconcile all alarms with each ledger."""
         for ledger in self.ledgers:
             ledger.reconcile([state for state in current if self._concerns(ledger, state)], find, now)
 
     def _concerns(self, ledger: Ledger, state: AlarmState) -> bool:
-        """The alarm about this recipient goes only to those of its addresses that work."""
+        """Return whether a ledger should see an alarm.
+
+        The alarm about this recipient goes only to its working addresses.
+        """
         if state.source != self.source or not state.is_active:
             return True
         return len(self.ledgers) > 1 and not ledger.outbox.failures
@@ -88,8 +97,8 @@ class RecipientState:
     def finish(self, ledger: Ledger, rejected: Mapping[str, Rejection], now: Now) -> None:
         """Record that the message in flight reached all of the ledger's addresses except `rejected`."""
         ledger.has_changed = True
-        reasons = "; ".join(dict.fromkeys([one.reason for one in rejected.values()]))
-        is_permanent = all(one.is_permanent for one in rejected.values())
+        reasons = "; ".join(dict.fromkeys([rejection.reason for rejection in rejected.values()]))
+        is_permanent = all(rejection.is_permanent for rejection in rejected.values())
         accepted = tuple([address for address in ledger.addresses if address not in rejected])
         if not accepted:
             ledger.outbox.failed(reasons, now.monotonic_ns, is_permanent=is_permanent)
@@ -98,14 +107,18 @@ class RecipientState:
                 ledger.outbox.limit_backoff()  # the uplink has a backoff of its own
             return
         if rejected:
-            behind = Ledger(self.config, tuple(rejected), ledger.saved(now), now)
-            behind.is_on_duty = ledger.is_on_duty
-            behind.outbox.failed(reasons, now.monotonic_ns, is_permanent=is_permanent)
-            self.ledgers.append(behind)
+            lagging = Ledger(self.config, tuple(rejected), ledger.saved(now), now)
+            lagging.is_on_duty = ledger.is_on_duty
+            lagging.outbox.failed(reasons, now.monotonic_ns, is_permanent=is_permanent)
+            self.ledgers.append(lagging)
             ledger.addresses = accepted
         ledger.outbox.delivered(now.monotonic_ns)
         self.count_delivery(now)
-        for other in [one for one in self.ledgers if one is not ledger and one.is_level_with(ledger)]:
+        for other in [
+            candidate
+            for candidate in self.ledgers
+            if candidate is not ledger and candidate.is_level_with(ledger)
+        ]:
             ledger.addresses += other.addresses
             self.ledgers.remove(other)
 
@@ -116,7 +129,7 @@ class RecipientState:
 
     @property
     def fault(self) -> str:
-        """Why the last attempts failed; empty if they did not."""
+        """The errors of the last delivery attempts; empty if they succeeded."""
         return "; ".join(
             dict.fromkeys([ledger.outbox.fault for ledger in self.ledgers if ledger.outbox.fault])
         )
@@ -125,7 +138,7 @@ class RecipientState:
     def failure_text(self) -> str:
         """The text of the alarm and the health warning; empty unless delivery fails repeatedly."""
         is_failing = any(ledger.outbox.failures >= FAILING_AFTER for ledger in self.ledgers)
-        return f"{self.name} cannot be told of alarms: {self.fault}" if is_failing else ""
+        return f"cannot send alarm notifications to {self.name}: {self.fault}" if is_failing else ""
 
     @property
     def waiting(self) -> int:
@@ -133,7 +146,7 @@ class RecipientState:
         return max(len(ledger.outbox) for ledger in self.ledgers)
 
     def status(self, warning: str) -> RecipientStatus:
-        """Return the row for the API and the console."""
+        """Return the recipient's status for the API and the console."""
         return RecipientStatus(
             name=self.name,
             by=self.config.ways[0],
@@ -145,11 +158,12 @@ class RecipientState:
         )
 
     def component(self, now_ns: int) -> Component:
-        """Return the facts for the health model. Entries that wait for their turn are not pending."""
+        """Return the facts for the health model. Entries that are not due yet do not count as pending."""
         outboxes, mqtt = [ledger.outbox for ledger in self.ledgers], self.config.mqtt
         state = ComponentState.OK
         message = self.failure_text
-        is_blocked = bool(message) and self.fault == self._uplink_fault  # it stalls if the uplink is ok
+        # counts as a stall only if the uplink is ok
+        is_blocked = bool(message) and self.fault == self._uplink_fault
         if message and not is_blocked:
             state = (
                 ComponentState.DOWN
@@ -173,5 +187,6 @@ class RecipientState:
             progress=self.sent,
             stall_ns=STALL_NS if mqtt is None else MQTT_STALL_NS,
             is_blocked=is_blocked,
-            depends_on=(*uplinks, component_id(ComponentKind.SERVICE, PROCESS_NAME)),  # it starts each send
+            # the process starts each send
+            depends_on=(*uplinks, component_id(ComponentKind.SERVICE, PROCESS_NAME)),
         )

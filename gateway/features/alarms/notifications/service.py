@@ -42,17 +42,17 @@ _log = logging.getLogger("gateway.notify")
 
 FILE: Final = "notifications.json"
 SAVE_NS_PER_BYTE: Final = 2_000  # a large file is saved less often: at most 500 kB per second
-_REPORTED_ALARMS: Final = 10_000  # the most faults and system alarms that the alarm engine holds
+_REPORTED_ALARMS: Final = 10_000  # the maximum number of device faults and system alarms in the alarm engine
 WAITING: Final = Bound(
     noun="notification_waiting",
     unit="alarms",
     what="undelivered notifications by mail, webhook or MQTT",
-    beyond="not reached: at most two entries wait per alarm and recipient",
+    beyond="cannot be exceeded: at most two entries are queued per alarm and recipient",
 )
 
 
 class Notifications(Service[Site]):
-    """Notifies recipients of alarms. Undelivered notifications wait on disk and block nothing."""
+    """Notifies recipients of alarms. Undelivered notifications are saved to disk and block nothing."""
 
     def __init__(
         self,
@@ -101,7 +101,7 @@ class Notifications(Service[Site]):
     async def _configure(self, site: Site, saved: Mapping[str, SavedLedger]) -> None:
         spec, alarms = site.section(NotifySpec), self._alarms()
         if spec is None or alarms is None:
-            raise GatewayError("this site has no alarms to notify of")
+            raise GatewayError("cannot send notifications: this site has no alarms")
         sources = alarms.fault_sources() if isinstance(alarms, FaultSources) else ()
         zone, coverage = await self._worker.run(lambda: (zone_of(site.time_zone), coverage_of(site, sources)))
         sender = Sender(gateway=site.name, site=site.site, zone=zone, console=spec.console)
@@ -109,39 +109,46 @@ class Notifications(Service[Site]):
         self._warnings = tuple(map(warning_text, notify_warnings(spec, coverage)))
         now, previous, self._recipients = self._now(), self._recipients, {}
         for name, config in spec.to.items():
-            one = previous.get(name)
-            if one is None or one.config != config:
-                one = RecipientState(name, config, saved.get(name) if one is None else one.saved(now), now)
-            self._recipients[name] = one
-            for ledger in one.ledgers:  # the server, an uplink or a secret may have been corrected
+            recipient = previous.get(name)
+            if recipient is None or recipient.config != config:
+                recipient = RecipientState(
+                    name, config, saved.get(name) if recipient is None else recipient.saved(now), now
+                )
+            self._recipients[name] = recipient
+            for ledger in recipient.ledgers:  # the server, an uplink or a secret may have been corrected
                 ledger.outbox.end_backoff()
         self._reported = {}
         self._unsubscribe()
         self._unsubscribe = alarms.subscribe(self._on_change)
-        for one in self._recipients.values():  # a reload can change priorities without a change of state
-            one.reconcile(alarms.current(), alarms.find, self._now())
-            self._report(one)
+        # a reload can change priorities without a change of state
+        for recipient in self._recipients.values():
+            recipient.reconcile(alarms.current(), alarms.find, self._now())
+            self._report(recipient)
             await asyncio.sleep(0)
         self._set_local_time(now)
 
-    # The disk
+    # Persistence
 
     def _read(self) -> dict[str, SavedLedger]:
         try:
             return self._file.read_json(dict[str, SavedLedger], default={})
         except StorageError as error:
-            _log.error("undelivered notifications are lost", extra={"reason": str(error)})
+            _log.error(
+                "cannot load saved notifications: undelivered ones are lost", extra={"reason": str(error)}
+            )
             return {}
 
     def _is_unsaved(self) -> bool:
-        ledgers = (ledger for one in self._recipients.values() for ledger in one.ledgers)
+        ledgers = (ledger for recipient in self._recipients.values() for ledger in recipient.ledgers)
         return bool(self._save_fault) or any(ledger.has_changed for ledger in ledgers)
 
     async def _save(self) -> None:
         now = self._now()
-        data = msgspec.json.encode({name: one.saved(now) for name, one in self._recipients.items()})
-        for one in self._recipients.values():
-            for ledger in one.ledgers:
+        data = msgspec.json.encode(
+            {name: recipient.saved(now) for name, recipient in self._recipients.items()}
+        )
+        for recipient in self._recipients.values():
+            for ledger in recipient.ledgers:
                 ledger.has_changed = False
         self._save_ns = now.monotonic_ns + len(data) * SAVE_NS_PER_BYTE
         try:
@@ -149,8 +156,8 @@ class Notifications(Service[Site]):
             self._save_fault = ""
         except StorageError as error:
             if not self._save_fault:
-                _log.error("notifications cannot be saved", extra={"reason": str(error)})
-            self._save_fault = f"notifications cannot be saved for a restart: {error}"
+                _log.error("cannot save notifications", extra={"reason": str(error)})
+            self._save_fault = f"cannot save undelivered notifications: {error}"
             self._save_ns += 10 * NS_PER_S
         finally:
             self._is_saving = False
@@ -162,13 +169,13 @@ class Notifications(Service[Site]):
 
     def _set_local_time(self, now: Now) -> None:
         local = datetime.datetime.fromtimestamp(now.wall_ns / 1e9, self._courier.sender.zone)
-        for one in self._recipients.values():
-            one.set_local_time(weekday=local.weekday(), minute=local.hour * 60 + local.minute)
+        for recipient in self._recipients.values():
+            recipient.set_local_time(weekday=local.weekday(), minute=local.hour * 60 + local.minute)
 
     def _on_change(self, state: AlarmState) -> None:
         now = self._now()
-        for one in self._recipients.values():
-            one.observe(state, now)
+        for recipient in self._recipients.values():
+            recipient.observe(state, now)
 
     def each_second(self) -> None:
         """Queue what has become due, start deliveries, and save changes."""
@@ -177,86 +184,99 @@ class Notifications(Service[Site]):
             return
         now = self._now()
         self._set_local_time(now)
-        for one in self._recipients.values():
-            for ledger in one.ledgers:
+        for recipient in self._recipients.values():
+            for ledger in recipient.ledgers:
                 ledger.advance(alarms.find, now)
                 if ledger.outbox.is_due(now.monotonic_ns):
-                    self._launch("notify", self._send(one, ledger, self._next_message(one, ledger, now)))
-            if self._reported.get(one.name) and not one.failure_text:  # its last entry was cancelled
-                self._report(one)
+                    self._launch(
+                        "notify", self._send(recipient, ledger, self._next_message(recipient, ledger, now))
+                    )
+            # its last entry was cancelled
+            if self._reported.get(recipient.name) and not recipient.failure_text:
+                self._report(recipient)
         if not self._is_saving and now.monotonic_ns >= self._save_ns and self._is_unsaved():
             self._is_saving = True
             self._launch("notify", self._save())
 
-    def _next_message(self, one: RecipientState, ledger: Ledger, now: Now) -> Message:
+    def _next_message(self, recipient: RecipientState, ledger: Ledger, now: Now) -> Message:
         outbox = ledger.outbox
-        pieces = outbox.take(lambda pieces: self._courier.fits(one.config, pieces))
-        more = len(outbox) - len(pieces)
-        return Message(id=outbox.message_id(pieces), wall_ns=now.wall_ns, pieces=pieces, more=more)
+        entries = outbox.take(lambda pieces: self._courier.fits(recipient.config, pieces))
+        more = len(outbox) - len(entries)
+        return Message(id=outbox.message_id(entries), wall_ns=now.wall_ns, pieces=entries, more=more)
 
-    async def _send(self, one: RecipientState, ledger: Ledger, message: Message) -> None:
+    async def _send(self, recipient: RecipientState, ledger: Ledger, message: Message) -> None:
         courier = self._courier
-        rejected = await courier.send(one.config, ledger.addresses, message)
-        previous, now = one.fault, self._now()
-        if refusal := next((each for each in rejected.values() if each.is_about_content), None):
-            ledger.outbox.refused(refusal.reason, now.monotonic_ns)  # this concerns all addresses
+        rejected = await courier.send(recipient.config, ledger.addresses, message)
+        previous, now = recipient.fault, self._now()
+        if content_rejection := next(
+            (rejection for rejection in rejected.values() if rejection.is_about_content), None
+        ):
+            ledger.outbox.refused(content_rejection.reason, now.monotonic_ns)  # this concerns all addresses
             ledger.has_changed = True
         else:
-            one.finish(ledger, rejected, now)
+            recipient.finish(ledger, rejected, now)
         if courier is not self._courier:  # the attempt used the configuration from before a reload
-            for each in one.ledgers:
-                each.outbox.end_backoff()
-        self._after_attempt(one, previous)
+            for recipient_ledger in recipient.ledgers:
+                recipient_ledger.outbox.end_backoff()
+        self._after_attempt(recipient, previous)
 
-    def _after_attempt(self, one: RecipientState, previous_fault: str) -> None:
-        if self._recipients.get(one.name) is not one:
-            return  # a reload has replaced it
-        if one.fault and one.fault != previous_fault:
-            _log.warning("a recipient cannot be notified", extra={"recipient": one.name, "reason": one.fault})
-        elif previous_fault and not one.fault:
-            _log.info("a recipient can be notified again", extra={"recipient": one.name})
-        self._report(one)
+    def _after_attempt(self, recipient: RecipientState, previous_fault: str) -> None:
+        if self._recipients.get(recipient.name) is not recipient:
+            return  # a reload has replaced this recipient
+        if recipient.fault and recipient.fault != previous_fault:
+            _log.warning(
+                "cannot notify a recipient", extra={"recipient": recipient.name, "reason": recipient.fault}
+            )
+        elif previous_fault and not recipient.fault:
+            _log.info("notifications to a recipient have resumed", extra={"recipient": recipient.name})
+        self._report(recipient)
 
-    def _report(self, one: RecipientState) -> None:
+    def _report(self, recipient: RecipientState) -> None:
         alarms: object = self._alarms()
         if isinstance(alarms, ReportedAlarms):
-            text = self._reported[one.name] = one.failure_text
+            text = self._reported[recipient.name] = recipient.failure_text
             faults = [Fault(code="failing", text=text, priority=AlarmPriority.HIGH)] if text else []
-            alarms.report(one.source, faults)
+            alarms.report(recipient.source, faults)
 
     # The API
 
     async def test(self, name: str) -> str:
-        """Send a test message, and return why it failed, or "".
+        """Send a test message, and return the error, or "" on success.
 
-        Raises `KeyError` for an unknown recipient, and `ConfigError` if its filter lets no alarm through.
+        Raises `KeyError` for an unknown recipient, and `ConfigError` if its filter matches no alarm.
         """
-        one = self._recipients[name]
+        recipient = self._recipients[name]
         if (problem := self._coverage.unmatched.get(name)) is not None:
             raise ConfigError(f"no test was sent: {warning_text(problem)}")
-        message = Message(id=new_message_id(), wall_ns=self._clock.wall_ns(), test_text=self._test_text(one))
-        addresses = [address for ledger in one.ledgers for address in ledger.addresses]
-        rejected = await self._courier.send(one.config, addresses, message)
-        previous = one.fault
-        for ledger in one.ledgers:
-            own = [rejected[address].reason for address in ledger.addresses if address in rejected]
-            ledger.outbox.tested("; ".join(dict.fromkeys(own)))
+        message = Message(
+            id=new_message_id(), wall_ns=self._clock.wall_ns(), test_text=self._test_text(recipient)
+        )
+        addresses = [address for ledger in recipient.ledgers for address in ledger.addresses]
+        rejected = await self._courier.send(recipient.config, addresses, message)
+        previous = recipient.fault
+        for ledger in recipient.ledgers:
+            reasons = [rejected[address].reason for address in ledger.addresses if address in rejected]
+            ledger.outbox.tested("; ".join(dict.fromkeys(reasons)))
         if len(rejected) < len(addresses):
-            one.count_delivery(self._now())
-        self._after_attempt(one, previous)
+            recipient.count_delivery(self._now())
+        self._after_attempt(recipient, previous)
         return "; ".join(dict.fromkeys([rejection.reason for rejection in rejected.values()]))
 
-    def _test_text(self, one: RecipientState) -> str:
-        config, coverage = one.config, self._coverage
+    def _test_text(self, recipient: RecipientState) -> str:
+        config, coverage = recipient.config, self._coverage
         lines = [
             "This is a test.",
             f"You get alarms with priority {config.priority} or higher that match {', '.join(config.match)}.",
-            f"That is {coverage.accepted[one.name]} of the {coverage.configured} alarms of tags and devices.",
+            f"This covers {coverage.accepted[recipient.name]} of the {coverage.configured} tag and "
+            "device alarms.",
         ]
         if config.after_ns:
             lines.append(f"An alarm is sent if it stays unacknowledged for {duration_text(config.after_ns)}.")
-        if not one.ledgers[0].is_on_duty:
-            lines.append("It is outside your hours now, so a real alarm would wait until they begin.")
+        if not recipient.ledgers[0].is_on_duty:
+            lines.append(
+                "It is currently outside your notification hours, so a real alarm would be held until "
+                "they start."
+            )
         return "\n".join(lines) + "\n"
 
     def warnings(self) -> tuple[str, ...]:
@@ -267,33 +287,35 @@ class Notifications(Service[Site]):
         """Return the status of each recipient."""
         unmatched = self._coverage.unmatched if self._recipients else {}
         return [
-            one.status(warning_text(unmatched[name]) if name in unmatched else "")
-            for name, one in self._recipients.items()
+            recipient.status(warning_text(unmatched[name]) if name in unmatched else "")
+            for name, recipient in self._recipients.items()
         ]
 
     def status(self) -> object:
-        """As `recipients`."""
+        """Return the status of each recipient, like `recipients`."""
         return self.recipients()
 
     def levels(self) -> Iterable[Level]:
-        """Return the undelivered entries of all recipients together."""
+        """Return the total number of undelivered entries, and its limit."""
         recipients = self._recipients.values()
-        limit = sum(2 * (self._coverage.accepted[one.name] + _REPORTED_ALARMS) for one in recipients)
-        return (WAITING.at(sum(one.waiting for one in recipients), limit),)
+        limit = sum(
+            2 * (self._coverage.accepted[recipient.name] + _REPORTED_ALARMS) for recipient in recipients
+        )
+        return (WAITING.at(sum(recipient.waiting for recipient in recipients), limit),)
 
     def components(self) -> Iterator[Component]:
         """Yield one component per recipient."""
         now_ns = self._clock.monotonic_ns()
-        return (one.component(now_ns) for one in self._recipients.values())
+        return (recipient.component(now_ns) for recipient in self._recipients.values())
 
     def health(self) -> ServiceHealth:
-        """Warn of recipients that cannot be reached, and of a failure to save."""
-        texts = (*(one.failure_text for one in self._recipients.values()), self._save_fault)
+        """Warn about recipients that cannot be reached, and about a failure to save."""
+        texts = (*(recipient.failure_text for recipient in self._recipients.values()), self._save_fault)
         return ServiceHealth(warnings=tuple(filter(None, texts)))
 
 
 def create(ports: Ports) -> Notifications:
-    """Create the service `notify`."""
+    """Create the `notify` service."""
     return Notifications(
         alarms=partial(ports.service, Alarms),
         clock=ports.clock,

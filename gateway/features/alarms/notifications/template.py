@@ -33,8 +33,8 @@ def render_headers(recipient: Recipient, values: Mapping[str, object], token: st
         templates["Content-Type"] = "text/plain; charset=utf-8"
     if token is not None and not any(TOKEN in value for value in recipient.headers.values()):
         templates["Authorization"] = f"Bearer {TOKEN}"
-    given = {name.lower() for name in recipient.headers}
-    templates = {name: value for name, value in templates.items() if name.lower() not in given}
+    overridden = {name.lower() for name in recipient.headers}
+    templates = {name: value for name, value in templates.items() if name.lower() not in overridden}
     values = {**values, "token": token}
     return {
         name: _header_value(_fill(template, values))
@@ -48,8 +48,8 @@ def _render(node: object, values: Mapping[str, object]) -> object:
     if isinstance(node, list):
         return [_render(item, values) for item in node]
     if isinstance(node, str):
-        whole = PLACEHOLDER.fullmatch(node)
-        return _fill(node, values) if whole is None else values[whole[1]]  # numbers stay numbers
+        match = PLACEHOLDER.fullmatch(node)
+        return _fill(node, values) if match is None else values[match[1]]  # numbers stay numbers
     return node
 
 
@@ -65,9 +65,9 @@ def _header_value(text: str) -> str:
     text = plain(text).strip()
     if text.isascii() and "=?" not in text:
         return text
-    words = [b""]
+    chunks = [b""]
     for character in map(str.encode, text):
-        if len(words[-1]) + len(character) > _WORD_BYTES:
-            words.append(b"")
-        words[-1] += character
-    return " ".join([f"=?UTF-8?B?{base64.b64encode(word).decode()}?=" for word in words])
+        if len(chunks[-1]) + len(character) > _WORD_BYTES:
+            chunks.append(b"")
+        chunks[-1] += character
+    return " ".join([f"=?UTF-8?B?{base64.b64encode(chunk).decode()}?=" for chunk in chunks])

@@ -40,7 +40,9 @@ def template_problems(headers: Mapping[str, str], body: object, *, has_token: bo
     if isinstance(body, str):
         # Values are not escaped in a string, so an alarm's text could change the structure of other formats.
         types = [value for name, value in headers.items() if name.lower() == "content-type"]
-        if _JSON_START.match(body) or any(not one.lower().startswith("text/plain") for one in types):
+        if _JSON_START.match(body) or any(
+            not content_type.lower().startswith("text/plain") for content_type in types
+        ):
             expected = "a mapping or list for JSON, without quotes around it; a string is sent as text/plain"
             yield Problem(("body",), "a string that is not plain text", expected)
     elif body is not None and not isinstance(body, dict | list):
@@ -66,8 +68,10 @@ def _body_problems(node: object, path: tuple[PathPart, ...]) -> Iterator[Problem
         yield Problem(path, str(node), "a finite number")
 
 
-def _unknown_placeholders(text: str, path: tuple[PathPart, ...], known: Collection[str]) -> Iterator[Problem]:
+def _unknown_placeholders(
+    text: str, path: tuple[PathPart, ...], allowed: Collection[str]
+) -> Iterator[Problem]:
     for name in PLACEHOLDER.findall(text):
-        if name not in known:
-            listed = one_of([f"{{{one}}}" for one in known])
-            yield Problem(path, f"unknown placeholder {{{name}}}", f"{listed}{did_you_mean(name, known)}")
+        if name not in allowed:
+            listed = one_of([f"{{{placeholder}}}" for placeholder in allowed])
+            yield Problem(path, f"unknown placeholder {{{name}}}", f"{listed}{did_you_mean(name, allowed)}")

@@ -1,4 +1,4 @@
-"""Messages about alarms as people read them."""
+"""Formats the subject and body text of alarm notifications."""
 
 from __future__ import annotations
 
@@ -17,55 +17,57 @@ _WORDS: Final = {"new": "", "reminder": "still: ", "over": "over: "}
 
 
 class Sender(msgspec.Struct, frozen=True, kw_only=True):
-    """Who speaks."""
+    """The gateway that sends a notification, with the time zone and console URL for its text."""
 
     gateway: str
     site: str
     zone: datetime.tzinfo
-    console: str  # address of its pages; empty: none is known
+    console: str  # URL of the console; empty if none is configured
 
 
-def subject(sender: Sender, pieces: Sequence[Piece]) -> str:
-    """One line: who, how many, and the worst of them."""
-    first = worst_first(pieces)[0]
-    others = f" and {len(pieces) - 1} more" if len(pieces) > 1 else ""
+def subject(sender: Sender, entries: Sequence[Piece]) -> str:
+    """Return the subject line: the gateway's name, the most urgent alarm and the number of others."""
+    first = worst_first(entries)[0]
+    others = f" and {len(entries) - 1} more" if len(entries) > 1 else ""
     text = f"[{sender.gateway}] {_WORDS[first.what]}{first.alarm.text or first.alarm.name}{others}"
     return plain(text)[:SUBJECT_CHARACTERS_MAX]
 
 
-def body(sender: Sender, pieces: Sequence[Piece], *, more: int) -> str:
-    """What happened, the most pressing first. `more`: entries that follow in later messages."""
-    lines = [line for piece in worst_first(pieces) for line in _of_piece(sender, piece)]
+def body(sender: Sender, entries: Sequence[Piece], *, more: int) -> str:
+    """Return the body text, most urgent alarm first. `more` is the number of entries in later messages."""
+    lines = [line for entry in worst_first(entries) for line in _of_piece(sender, entry)]
     if more:
-        lines += [f"… and {more} more alarms, which follow."]
-    where = f"{sender.gateway} at {sender.site}" if sender.site else sender.gateway
-    lines += ["--", f"Edge gateway {plain(where)}"]
+        lines += [f"… and {more} more alarms in the following messages."]
+    origin = f"{sender.gateway} at {sender.site}" if sender.site else sender.gateway
+    lines += ["--", f"Edge gateway {plain(origin)}"]
     if sender.console:
         lines += [f"{sender.console}/alarms"]
     return "\n".join(lines) + "\n"
 
 
-def _of_piece(sender: Sender, piece: Piece) -> Iterator[str]:
-    alarm = piece.alarm
-    yield plain(f"{alarm.priority.upper()}  {_WORDS[piece.what]}{alarm.text or alarm.name}")
-    place = f"{alarm.device}/{alarm.tag}" if alarm.tag else alarm.device
+def _of_piece(sender: Sender, entry: Piece) -> Iterator[str]:
+    alarm = entry.alarm
+    yield plain(f"{alarm.priority.upper()}  {_WORDS[entry.what]}{alarm.text or alarm.name}")
+    source = f"{alarm.device}/{alarm.tag}" if alarm.tag else alarm.device
     raised = alarm.value if alarm.onset_value is None else alarm.onset_value
     value = "" if raised is None else f" = {raised} {alarm.unit}".rstrip()
     limit = "" if alarm.limit is None else f", limit {exact(alarm.limit)}"
-    yield plain(f"  {place}{value}{limit}")
+    yield plain(f"  {source}{value}{limit}")
     if alarm.since:
         yield f"  since {zoned_time(alarm.since, sender.zone)}"
-    if piece.what == "over":
+    if entry.what == "over":
         yield f"  until {zoned_time(alarm.changed, sender.zone)}"
         if alarm.comment == GONE:
             yield "  removed from the configuration: the condition may still exist"
     elif alarm.state == "latched":
-        yield "  latched: the condition has ended, and the alarm waits for an acknowledgement"
-    if piece.occurrences > 1:
-        yield f"  raised {piece.occurrences} times since the last message"
+        yield "  latched: the condition has cleared, but the alarm must still be acknowledged"
+    if entry.occurrences > 1:
+        yield f"  raised {entry.occurrences} times since the last message"
     yield ""
 
 
 def plain(text: str) -> str:
-    """Without line ends and control characters, which mean something to mail servers and terminals."""
-    return "".join([one if one.isprintable() else " " for one in text])
+    """Replace newlines and control characters with spaces, because mail servers and terminals
+    interpret them.
+    """
+    return "".join([character if character.isprintable() else " " for character in text])

@@ -1,4 +1,4 @@
-"""Messages on a topic of an uplink, which says once its broker has them."""
+"""Publishes a notification on an uplink's topic and waits for the broker's acknowledgement."""
 
 from __future__ import annotations
 
@@ -15,18 +15,21 @@ from gateway.features.alarms.notifications.mail import ContentRefused, NotSent, 
 TIMEOUT_S: Final = 30.0
 
 Publish: TypeAlias = Callable[[str, bytes, bytes], Awaitable[str | None]]
-"""(uplink, topic, payload) → why the broker refuses it for good. Raises `LinkError` while it is away."""
+"""Publishes (uplink, topic, payload) and returns the reason for a permanent rejection, or None.
+
+Raises `LinkError` while the broker is unreachable.
+"""
 
 
 async def publish(send: Publish, to: MessageTopic, data: bytes) -> None:
-    """Returns once the broker has it. Raises `NotSent`."""
+    """Publish `data` and return once the broker has acknowledged it. Raises `NotSent`."""
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            refusal = await send(to.uplink, to.topic.encode(), data)
+            rejection = await send(to.uplink, to.topic.encode(), data)
     except TimeoutError:
         raise UplinkUnavailable(f"{to.uplink}: not acknowledged within {TIMEOUT_S:g} s") from None
     except LinkError as error:
         raise UplinkUnavailable(f"{to.uplink}: {error}") from error
-    if refusal is not None:
-        failure = ContentRefused if "too large" in refusal.lower() else NotSent
-        raise failure(f"{to.uplink}: {refusal}")
+    if rejection is not None:
+        failure = ContentRefused if "too large" in rejection.lower() else NotSent
+        raise failure(f"{to.uplink}: {rejection}")

@@ -32,11 +32,11 @@ def warning_text(problem: Problem) -> str:
 
 def _server_warnings(server: MailServer) -> Iterator[Problem]:
     path, port = ("notify", "server", "server"), server.server.port
-    found = f"a mail server on port {port} with tls: {server.tls}"
+    description = f"a mail server on port {port} with tls: {server.tls}"
     if port == _IMPLICIT_TLS_PORT and server.tls != "always":
-        yield Problem(path, found, "tls: always, because this port starts with a TLS handshake")
+        yield Problem(path, description, "tls: always, because this port starts with a TLS handshake")
     elif port in _STARTTLS_PORTS and server.tls == "always":
-        yield Problem(path, found, f"tls: starttls, or port {_IMPLICIT_TLS_PORT}")
+        yield Problem(path, description, f"tls: starttls, or port {_IMPLICIT_TLS_PORT}")
 
 
 def _webhook_warnings(name: str, recipient: Recipient) -> Iterator[Problem]:
@@ -51,5 +51,5 @@ def _webhook_warnings(name: str, recipient: Recipient) -> Iterator[Problem]:
         yield Problem((*path, "token_file"), f"both a login and a token for {name}", "one of them")
     for header, value in recipient.headers.items():
         if header.lower() == "authorization" and TOKEN not in value:
-            found = f"a secret in the headers of {name}, where backups and the console show it"
-            yield Problem((*path, "headers", header), found, f"{TOKEN} and token_file")
+            description = f"a secret in the headers of {name}, where backups and the console show it"
+            yield Problem((*path, "headers", header), description, f"{TOKEN} and token_file")

@@ -1,4 +1,7 @@
-"""Messages posted as JSON, signed as Standard Webhooks 1.0 has it. Blocking: for a thread."""
+"""Posts notifications to webhooks, signed according to Standard Webhooks 1.0.
+
+The functions block, so call them in a thread.
+"""
 
 from __future__ import annotations
 
@@ -66,12 +69,12 @@ def post_with_key(
     if parts.username is not None:
         login = unquote_to_bytes(parts.username) + b":" + unquote_to_bytes(parts.password or "")
         fields["Authorization"] = f"Basic {base64.b64encode(login).decode()}"
-    given = {name.lower() for name in headers or ()}
-    fields = {name: value for name, value in fields.items() if name.lower() not in given} | {
+    overridden = {name.lower() for name in headers or ()}
+    fields = {name: value for name, value in fields.items() if name.lower() not in overridden} | {
         **(headers or {})
     }
-    if fault := port_fault(url):
-        raise NotSent(f"{parts.hostname}: {fault}")
+    if problem := port_fault(url):
+        raise NotSent(f"{parts.hostname}: {problem}")
     # Encode spaces and non-ASCII characters here: http.client's error would quote the path, often a secret.
     path, query = (quote(part, safe=string.punctuation) for part in (parts.path, parts.query))
     target = parts._replace(path=path, query=query).geturl()
@@ -81,21 +84,26 @@ def post_with_key(
         raise NotSent(f"{parts.hostname}: {str(error) or type(error).__name__}") from error
     if not 200 <= reply.status < 300:
         failure = ContentRefused if reply.status in _ABOUT_CONTENT else NotSent
-        raise failure(f"{parts.hostname} answers {reply.status} {reply.reason}")
+        raise failure(f"{parts.hostname} returned {reply.status} {reply.reason}")
 
 
 def signature(key: bytes, identity: str, now_s: int, body: bytes) -> str:
-    """Of id, time and body together, so that an old message cannot be sent again as a new one."""
+    """Return the signature of a message.
+
+    It covers the ID, time and body, so an old message cannot be replayed as new.
+    """
     signed = f"{identity}.{now_s}.".encode() + body
     return "v1," + base64.b64encode(hmac.new(key, signed, hashlib.sha256).digest()).decode()
 
 
 def read_key(file: Path) -> bytes:
-    """Of a file with a secret in base64. Raises `NotSent`."""
+    """Read a base64-encoded signing secret from a file. Raises `NotSent`."""
     try:
         text = read_whole(file, SECRET_BYTES_MAX).decode("utf-8-sig").strip().removeprefix(_PREFIX)
         return base64.b64decode(text, validate=True)
     except OSError as error:
         raise NotSent(f"{file}: {error.strerror}") from error
     except (binascii.Error, UnicodeDecodeError):
-        raise NotSent(f"{file}: found no secret in base64, as `openssl rand -base64 32` gives one") from None
+        raise NotSent(
+            f"{file}: expected a base64 secret, such as the output of `openssl rand -base64 32`"
+        ) from None
