@@ -30,9 +30,9 @@ def audit_lines(state: Path, since: str) -> Iterator[tuple[str, bytes]]:
             if stem in _STEMS
         ]
     except PermissionError as error:
-        raise GatewayError(f"{directory}: belongs to another user: try with sudo") from error
+        raise GatewayError(f"{directory}: belongs to another user: try sudo") from error
     except FileNotFoundError as error:
-        raise GatewayError(f"{directory}: is not there: say where the state is with --state") from error
+        raise GatewayError(f"{directory}: not found: specify the state directory with --state") from error
     return heapq.merge(*map(_lines, series))
 
 
@@ -46,7 +46,7 @@ def _lines(paths: Sequence[Path]) -> Iterator[tuple[str, bytes]]:
         except FileNotFoundError:  # the oldest file has just been deleted
             continue
         except PermissionError as error:
-            raise GatewayError(f"{path}: belongs to another user: try with sudo") from error
+            raise GatewayError(f"{path}: belongs to another user: try sudo") from error
 
 
 class _Timed(msgspec.Struct):

@@ -18,7 +18,7 @@ class CommandSlots:
         self.refused = 0
         self._device = device
         self._clock = clock
-        self._hint = f" ({setting} at the device)" if setting else ""
+        self._hint = f" (set {setting} on the device)" if setting else ""
         self._waiting: list[asyncio.Future[None]] = []  # at most one per target
 
     async def enter(self, command: Command, *, waits: bool) -> CommandResult | None:
@@ -29,14 +29,14 @@ class CommandSlots:
         if self.under_way < self.limit:
             self.under_way += 1
             return None
-        reason = f"{self._device} has {self.under_way} commands under way, expected {self.limit} at most"
+        reason = f"{self._device} has {self.under_way} commands in progress, expected at most {self.limit}"
         if not waits:
             self.refused += 1
             cause = RefusalCause.BUSY if self.limit == 1 else RefusalCause.CROWDED
             return command.result(Outcome.REJECTED, reason, cause=cause)
         if await self._wait(command.deadline_monotonic_ns - self._clock.monotonic_ns()):
             return None
-        reason = f"its time ran out while it waited: {reason}{self._hint}"
+        reason = f"expired while waiting: {reason}{self._hint}"
         return command.result(Outcome.EXPIRED, reason, cause=RefusalCause.BUSY)
 
     def leave(self) -> None:

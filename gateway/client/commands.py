@@ -38,7 +38,7 @@ def command_bounds(kind: str, peers: str) -> tuple[Bound, Bound]:
         noun=f"{kind}_selections",
         unit="selections",
         what=f"selections that {peers} have confirmed and that are not used yet",
-        beyond="the oldest is forgotten, and its command rejected",
+        beyond="the oldest is discarded, and its command rejected",
         lost="forgotten",
         labels=("link",),
     )
@@ -129,7 +129,7 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         self._commands: Final = commands
         self._targets: Final = dict(targets)
         self._places: Final = {
-            name: CommandSlots(name, most, clock=clock, setting=setting) for name, most in at_once.items()
+            name: CommandSlots(name, limit, clock=clock, setting=setting) for name, limit in at_once.items()
         }
         self._bounds: Final = bounds
         self._peer: Final = peer
@@ -139,12 +139,12 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
     def levels(self) -> tuple[Level, ...]:
         """Return the current counts and limits of commands in flight and of selections."""
         all_slots, (commands, selections) = self._places.values(), self._bounds
-        under_way, rejected = (
+        in_flight, rejected = (
             sum(slots.under_way for slots in all_slots),
             sum(slots.refused for slots in all_slots),
         )
         return (
-            commands.at(under_way, sum(slots.limit for slots in all_slots), rejected),
+            commands.at(in_flight, sum(slots.limit for slots in all_slots), rejected),
             selections.at(len(self._selections), SELECTIONS_MAX, self._forgotten),
         )
 
@@ -172,7 +172,7 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         if target is None:
             return _not_writable(command)
         if command.selection and (selected is None or selected.value != command.value):
-            reason = f"the {self._peer} holds no such selection any more"
+            reason = f"the {self._peer} no longer has this selection"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.NOT_SELECTED)
         selection = None if selected is None else selected.selection
         rejection = await self._enter(command, target, waits=self._commands.waits(target))
@@ -238,14 +238,14 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         selection: SelectionT | None,
         on_sent: Callable[[], None],
     ) -> CommandResult:
-        back = self._commands.read_back(target, command.value)
-        if back is None:
+        read_back = self._commands.read_back(target, command.value)
+        if read_back is None:
             failure = await self._commands.operate(command, target, selection)
             return failure or command.result(Outcome.SENT)
-        verification = Verification(back)
+        verification = Verification(read_back)
         if not verification.begin():
             self._forget(target, selection)
-            reason = "too many commands wait for their read-back already"
+            reason = "too many commands are already waiting for their read-back"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.CROWDED)
         try:
             failure = await self._commands.operate(command, target, selection)
@@ -258,5 +258,5 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
 
 
 def _not_writable(command: Command) -> CommandResult:
-    reason = f"{command.target} cannot be written"
+    reason = f"{command.target} is not writable"
     return command.result(Outcome.REJECTED, reason, cause=RefusalCause.NOT_WRITABLE)

@@ -91,7 +91,7 @@ class ClientConnection(Generic[ClientT]):
     @property
     def reason_down(self) -> str:
         """The human-readable reason why the link is down. Never empty."""
-        return self._last_error or "its link is not open yet"
+        return self._last_error or "the link is not open yet"
 
     @property
     def client(self) -> ClientT:
@@ -132,7 +132,7 @@ class ClientConnection(Generic[ClientT]):
                 self._last_error = await self._connect_and_work(work)
             except asyncio.CancelledError:
                 raise_if_cancelled()  # otherwise the library raised it, and it must not stop the link
-                self._last_error = "the driver's library gave up a request"
+                self._last_error = "the driver's library cancelled a request"
             except Exception as error:
                 unexpected = [leaf for leaf in _leaves(error) if not isinstance(leaf, self._losses)]
                 self._last_error = explain(unexpected[0] if unexpected else next(_leaves(error)))
@@ -174,7 +174,8 @@ class ClientConnection(Generic[ClientT]):
         task = asyncio.create_task(work(client))
         self._has_tried.set()
         try:
-            waits: list[asyncio.Future[object]] = [task, self._dropped]  # type: ignore[list-item]  # only read
+            # only read
+            waits: list[asyncio.Future[object]] = [task, self._dropped]  # type: ignore[list-item]
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
             if not task.done():
                 return self._dropped.result()
@@ -191,7 +192,7 @@ class ClientConnection(Generic[ClientT]):
                 await manager.__aexit__(None, None, None)
         # libraries raise anything here; the real cause is already recorded
         except Exception as error:  # noqa: BLE001
-            _log.debug("connection was not closed well", extra={"link": self.name, "reason": str(error)})
+            _log.debug("error while closing the connection", extra={"link": self.name, "reason": str(error)})
 
 
 def _leaves(error: Exception) -> Iterator[Exception]:

@@ -82,10 +82,10 @@ class HeldBack(Generic[T]):
         if not self.is_behind:
             self.is_behind = True
             facts = {"link": self._link, "waited_s": round(waited_ns / 1e9, 1)}
-            _log.error("the journal does not follow: devices keep their events until it does", extra=facts)
+            _log.error("the journal is lagging: devices keep their events until it catches up", extra=facts)
 
     def tell_followed(self) -> None:
         """Log that the journal has caught up, if it was lagging."""
         if self.is_behind:
             self.is_behind = False
-            _log.info("the journal follows again", extra={"link": self._link})
+            _log.info("the journal has caught up", extra={"link": self._link})

@@ -57,6 +57,6 @@ class NotUnderstood:
         hex_dump = octets[:OCTETS_MAX].hex(" ") + (f" and {more} more" if more > 0 else "")
         fields = {**self._facts, **facts, "reason": fault, "octets": hex_dump, "count": self.count}
         if self._lines == LINES_MAX:
-            fields["next"] = "further ones are only counted for some minutes"
-        consequence = "what it says is lost" if is_lost else "the rest of it counts"
-        self._log.error(f"a frame cannot be understood: {consequence}", extra=fields)
+            fields["next"] = "further errors are only counted for a few minutes"
+        consequence = "its contents are lost" if is_lost else "the rest of it is used"
+        self._log.error(f"cannot parse frame: {consequence}", extra=fields)

@@ -172,15 +172,15 @@ class Polling:
     def _fail(self, scan: _Scan, reason: str, started_ns: int) -> None:
         """Mark a failed scan's values as lost, or all of the device's values after too many failures."""
         now_ns = self._clock.monotonic_ns()
-        is_gone = scan.health.failed(reason, now_ns, sent_ns=started_ns)
+        is_demoted = scan.health.failed(reason, now_ns, sent_ns=started_ns)
         for other in self._periods:
-            if other is scan or (is_gone and other.health is scan.health):
+            if other is scan or (is_demoted and other.health is scan.health):
                 self._lost.expect(other, now_ns)
 
     def _take(self, scan: _Scan, reading: Reading) -> None:
         health, scan.reason = scan.health, reading.reason
         others = [other for other in self._periods if other.health is health and other is not scan]
-        is_back = health.answered()
+        has_recovered = health.answered()
         health.reason = scan.reason or next((other.reason for other in others if other.reason), "")
         health.scan_count += 1
         self.points_read += len(reading.values)
@@ -191,6 +191,6 @@ class Polling:
             received_ns=self._clock.wall_ns(), monotonic_ns=self._clock.monotonic_ns(),
         )  # fmt: skip
         self._sink.put(batch)
-        if is_back:
+        if has_recovered:
             for other in others:
                 self._start(self._schedule.hasten(other))

@@ -62,7 +62,7 @@ class Verification:
             done, _ = await asyncio.wait([self._shown], timeout=back.within_ns / waits / 1e9)
             if done:
                 return command.result(Outcome.VERIFIED, "", self._shown.result())
-        reason = f"confirmed by the {peer}, but it did not show {back.expected!r} in time"
+        reason = f"confirmed by the {peer}, but {back.expected!r} was not read back in time"
         return command.result(Outcome.UNKNOWN, reason)
 
     def _take(self, value: Value, quality: Quality) -> None:  # noqa: ARG002 - a bad sample has no value

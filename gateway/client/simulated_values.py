@@ -1,7 +1,7 @@
 """Generates deterministic simulated values that are plausible for a point's unit, range and name.
 
-A motion depends only on the seconds since the start, so the same seed gives the same values at the same
-times, however often they are read.
+A value depends only on the seconds since the start, so the same seed gives the same values at the same times,
+however often they are read.
 """
 
 from __future__ import annotations
@@ -86,27 +86,27 @@ def motion_of(
     `start_ns` is the wall clock at second 0, for device clocks. `is_watched` marks the watchdog counter by
     which a gateway detects that the device is alive; it changes constantly.
     """
-    dice = random.Random(f"{seed}/{point.name}")  # noqa: S311 - not used for security
+    rng = random.Random(f"{seed}/{point.name}")  # noqa: S311 - not used for security
     if limits.shape is ValueShape.TEXT:
         return _still(f"SIM-{point.tag}".encode("ascii", "replace").decode()[: limits.characters])
     if limits.shape is ValueShape.TIME:
         return _clock(limits.zone, start_ns)
     if limits.shape is ValueShape.SWITCH:
-        return _still(value=False) if point.writable else _switching(dice)
+        return _still(value=False) if point.writable else _switching(rng)
     if limits.shape is ValueShape.BITS or (point.flags and not point.labels):
-        return _still(value=0) if point.writable else _walking(max(1, limits.bits), dice)
+        return _still(value=0) if point.writable else _walking(max(1, limits.bits), rng)
     if point.labels:
         codes = [code for code, _text in point.labels]
-        return _still(codes[0]) if point.writable else _stepping(codes, dice)
+        return _still(codes[0]) if point.writable else _stepping(codes, rng)
     low, high, is_whole = limits.low, limits.high, limits.is_whole
     if is_watched:
         return _counting(0, low=low, high=high, per_s=10.0, is_whole=True)
     if not point.writable and is_counted(point):
-        return _counting(dice.uniform(100, 9000), low=low, high=high, per_s=_COUNTS_PER_S, is_whole=is_whole)
+        return _counting(rng.uniform(100, 9000), low=low, high=high, per_s=_COUNTS_PER_S, is_whole=is_whole)
     low, high = _usual(point, limits)
     if point.writable:
         return _still(_rounded((low + high) / 2, is_whole=is_whole))
-    return _waving(low, high, dice, is_whole=is_whole)
+    return _waving(low, high, rng, is_whole=is_whole)
 
 
 def is_counted(point: Point) -> bool:
@@ -147,12 +147,12 @@ def _still(value: Value) -> Motion:
     return lambda _second: value
 
 
-def _waving(low: float, high: float, dice: random.Random, *, is_whole: bool) -> Motion:
+def _waving(low: float, high: float, rng: random.Random, *, is_whole: bool) -> Motion:
     """Return a sine, triangle or sawtooth wave with a smaller, faster ripple on top."""
     middle, swing = (low + high) / 2, (high - low) / 2
-    period_s, ripple_s = dice.uniform(40, 180), dice.uniform(3, 9)
-    phase, ripple_phase = dice.random(), dice.random()
-    shape = dice.choice((_sine, _sine, _triangle, _saw))
+    period_s, ripple_s = rng.uniform(40, 180), rng.uniform(3, 9)
+    phase, ripple_phase = rng.random(), rng.random()
+    shape = rng.choice((_sine, _sine, _triangle, _saw))
 
     def wave(second: float) -> Value:
         slow = shape(second / period_s + phase)
@@ -190,20 +190,20 @@ def _counting(first: float, *, low: float, high: float, per_s: float, is_whole: 
     return count
 
 
-def _stepping(codes: list[int], dice: random.Random) -> Motion:
-    """Return a motion that cycles through the codes."""
-    stay_s, offset = dice.uniform(4, 12), dice.randrange(len(codes))
+def _stepping(codes: list[int], rng: random.Random) -> Motion:
+    """Return a generator that cycles through the codes."""
+    stay_s, offset = rng.uniform(4, 12), rng.randrange(len(codes))
     return lambda second: codes[(int(second / stay_s) + offset) % len(codes)]
 
 
-def _switching(dice: random.Random) -> Motion:
-    period_s, duty, phase = dice.uniform(8, 40), dice.uniform(0.3, 0.7), dice.random()
+def _switching(rng: random.Random) -> Motion:
+    period_s, duty, phase = rng.uniform(8, 40), rng.uniform(0.3, 0.7), rng.random()
     return lambda second: (second / period_s + phase) % 1 < duty
 
 
-def _walking(bits: int, dice: random.Random) -> Motion:
-    """Return a motion that sets one bit at a time, in turn."""
-    stay_s, offset = dice.uniform(3, 9), dice.randrange(bits)
+def _walking(bits: int, rng: random.Random) -> Motion:
+    """Return a generator that sets one bit at a time, in rotation."""
+    stay_s, offset = rng.uniform(3, 9), rng.randrange(bits)
     return lambda second: 1 << (int(second / stay_s) + offset) % bits
 
 

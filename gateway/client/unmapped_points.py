@@ -46,7 +46,7 @@ class UnmappedPoints:
             (f"{kind}:" if kind else "") + ranges_in_words(addresses) for kind, addresses in self._new.items()
         ]
         facts = {"device": self._device, "addresses": "; ".join(kinds)}
-        _log.info("device reports points that no tag has", extra=facts)
+        _log.info("device reports points that are not mapped to a tag", extra=facts)
         for kind, addresses in self._new.items():
             self._told.setdefault(kind, set()).update(addresses)
         self._new = {}

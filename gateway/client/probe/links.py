@@ -78,7 +78,7 @@ def _option(path: tuple[str | int, ...]) -> str:
     return f"--{_CALLED.get(key, key).replace('_', '-')}: "
 
 
-def is_meant(request: str, *, is_sure: bool, effect: str = "this changes something") -> bool:
+def is_meant(request: str, *, is_sure: bool, effect: str = "this changes the device") -> bool:
     """Prompt the user to confirm a request that changes a device, unless `is_sure`.
 
     Raises `click.UsageError` if standard input is not a terminal.
@@ -86,7 +86,7 @@ def is_meant(request: str, *, is_sure: bool, effect: str = "this changes somethi
     if is_sure:
         return True
     if not sys.stdin.isatty():
-        raise click.UsageError(f"{request}: {effect}; --yes if it is meant")
+        raise click.UsageError(f"{request}: {effect}; pass --yes to confirm")
     return click.confirm(f"{request}. Send it?")
 
 

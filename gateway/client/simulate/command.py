@@ -25,7 +25,7 @@ def station_command(
 
     @click.command(kind, short_help="Simulate the stations of a configuration.")
     @click.argument("source", metavar="DIR", type=click.Path(path_type=Path, exists=True))
-    @click.option("--link", metavar="NAME", help="Only this link.")
+    @click.option("--link", metavar="NAME", help="Simulate only this link.")
     @click.option(
         "--listen",
         type=address(port),
@@ -35,8 +35,14 @@ def station_command(
     @click.option(
         "--every", "every_ns", type=DURATION, default="1s", show_default=True, help="How often values change."
     )
-    @click.option("--seed", type=int, default=0, show_default=True, help="Another number gives other values.")
-    @click.option("--for", "for_ns", type=DURATION, help="End after this time, such as 20s.")
+    @click.option(
+        "--seed",
+        type=int,
+        default=0,
+        show_default=True,
+        help="Random seed. A different number gives different values.",
+    )
+    @click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
     def simulate(source: Path, **options: Any) -> None:
         from gateway.client.simulate.stations import run_stations
 

@@ -13,5 +13,5 @@ _LOOPBACK: Final = frozenset({"127.0.0.1", "localhost", "::1"})
 
 def near(host: HostPort | None) -> HostPort | None:
     """Return `host` if it is a loopback address with an unprivileged port, otherwise None."""
-    is_near = host is not None and host.host in _LOOPBACK and host.port >= _PORT_OF_ALL
-    return host if is_near else None
+    is_local = host is not None and host.host in _LOOPBACK and host.port >= _PORT_OF_ALL
+    return host if is_local else None

@@ -115,7 +115,7 @@ def address_of(link: LinkSpec) -> HostPort:
     address = near(getattr(link.model, "host", None))
     if address is None:
         raise ConfigError(
-            f"link {link.name}: found {link.model.peer()}, expected a port of 127.0.0.1 above 1023"
+            f"link {link.name}: found {link.model.peer()}, expected a port above 1023 on 127.0.0.1"
         )
     return address
 
@@ -187,5 +187,7 @@ def _execute(line: str, served: Sequence[Stations], stop: asyncio.Event) -> None
         say(str(error))
     else:
         say(
-            f"{name} moves again" if verb == "release" else f"{name} = {text.strip()}, until `release {name}`"
+            f"{name} is simulated again"
+            if verb == "release"
+            else f"{name} = {text.strip()}, until `release {name}`"
         )

@@ -15,7 +15,7 @@ def read_value(text: str) -> Value:
         value = text
     if isinstance(value, bool | int | float | str):
         return value
-    raise ValueError(f"found {text!r}, expected a number, true, false or a text")
+    raise ValueError(f"found {text!r}, expected a number, true, false or a string")
 
 
 def read_value_for(kind: ValueType, text: str) -> Value:

@@ -44,10 +44,11 @@ class Series:
         self._was_opened = False
 
     def open(self, *, is_newest_enough: bool = False) -> tuple[list[bytes], list[str]]:
-        """Create the directory, cut torn last lines, and return the whole lines and the problems found.
+        """Create the directory, truncate incomplete last lines, and return the complete lines and the
+        problems found.
 
-        Lines are oldest first. With `is_newest_enough`, only the newest file is read. The first `append`
-        does this by itself.
+        Lines are oldest first. With `is_newest_enough`, only the newest file is read. The first `append` does
+        this automatically.
         """
         lines: list[bytes] = []
         problems: list[str] = []
@@ -60,7 +61,9 @@ class Series:
                 data = file.pread(file.size(), 0)
                 end = data.rfind(b"\n") + 1
                 if end < len(data):
-                    problems.append(f"{path}: the last line was torn, {len(data) - end} bytes cut at {end}")
+                    problems.append(
+                        f"{path}: incomplete last line, {len(data) - end} bytes truncated at {end}"
+                    )
                     file.truncate(end)
                     file.fdatasync()
                 lines.extend(data[:end].split(b"\n")[:-1])
@@ -74,7 +77,7 @@ class Series:
         return lines, problems
 
     def older_lines(self) -> Iterator[bytes]:
-        """Yield the whole lines of all files but the newest, newest first. Raises `StorageError`."""
+        """Yield the complete lines of all files but the newest, newest first. Raises `StorageError`."""
         try:
             for number in reversed(self._numbers()[:-1]):
                 with closing(self._files.open_read(self._path(number))) as file:

@@ -85,5 +85,5 @@ def _converted(inverse: InverseMapping, value: Value) -> tuple[Value] | Refusal:
         return (inverse.convert(value),)
     except (ArithmeticError, ValueError) as error:
         target = f"{inverse.device}/{inverse.tag}"
-        reason = f"{target}: found {value!r}, for which its expression has no value ({error})"
+        reason = f"{target}: found {value!r}, for which its expression cannot be evaluated ({error})"
         return Refusal(reason=reason, target=target)

@@ -29,8 +29,8 @@ STOP_S: Final = 0.3  # grace period at shutdown for commands in flight
 WAITING: Final = Bound(
     noun="bridge_waiting",
     unit="values",
-    what="newest values that wait for the targets of bridges, one for each",
-    beyond="a newer value replaces the waiting one",
+    what="values queued for bridge targets, the newest for each",
+    beyond="a newer value replaces the queued one",
     lost="replaced",
 )
 
@@ -177,12 +177,12 @@ class Bridges(FlowService[BridgePlan]):
                     quality[row] if isinstance(quality, tuple) else quality,
                 )
                 target_value = active.route.wanted(value, row_quality)
-                is_news = not is_snapshot
+                is_update = not is_snapshot
                 # rewrite the quality on a heartbeat, but not on a value change
                 if active.route.shows_quality:
-                    is_news = batch.kind is Kind.SCAN and value == active.seen
+                    is_update = batch.kind is Kind.SCAN and value == active.seen
                 active.seen = value
-                if is_news or target_value != active.last:
+                if is_update or target_value != active.last:
                     self._take(active, target_value)
 
     def _take(self, active: ActiveRoute, target_value: Value) -> None:
@@ -207,6 +207,6 @@ class Bridges(FlowService[BridgePlan]):
         active.lane.forget(active)
         facts = {
             "bridge": active.name,
-            "expected": "a source that does not depend on the target; a reload starts the bridge again",
+            "expected": "a source that does not depend on the target; a reload restarts the bridge",
         }
-        _log.error("a bridge is stopped: what it writes comes back to its source", extra=facts)
+        _log.error("bridge stopped: feedback loop from its target to its source", extra=facts)

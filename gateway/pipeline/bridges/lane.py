@@ -94,11 +94,11 @@ class ActiveRoute:
         if self.state == "waiting":
             return self.lane.offline_reason() or self.objection
         if self.state == "loop":
-            return "what is written there comes back to its source"
+            return "feedback loop: values written to the target come back to the source"
         if self.state == "held":
-            return f"{self.route.source_name} has no value to be written"
+            return f"{self.route.source_name} has no value to write"
         if self.state == "expired":
-            return "a value waited too long"
+            return "a queued value expired"
         return "" if self.result is None or self.state in {"sent", "verified"} else self.result.reason
 
 
@@ -240,9 +240,9 @@ class Lane:
                 active.tries += 1
         if was_fine and not is_fine:
             facts = {"bridge": active.name, "outcome": result.outcome.value, "reason": result.reason}
-            _log.warning("a bridge does not reach its target", extra=facts)
+            _log.warning("bridge cannot write to its target", extra=facts)
         elif is_fine and not was_fine:
-            _log.info("a bridge reaches its target again", extra={"bridge": active.name})
+            _log.info("bridge can write to its target again", extra={"bridge": active.name})
 
     def _forget_late(self, now_ns: int) -> None:
         late = [

@@ -15,8 +15,8 @@ from gateway.disk.audit.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.translate.payload import rfc3339
 
-INTERRUPTED: Final = "was being carried out when the gateway stopped"
-NEVER_SENT: Final = "the gateway stopped while it waited for its turn; it was not sent"
+INTERRUPTED: Final = "was in progress when the gateway stopped"
+NEVER_SENT: Final = "the gateway stopped while it was queued; it was not sent"
 ON_THE_WAY: Final = frozenset({Outcome.ACCEPTED})
 
 Key: TypeAlias = tuple[str, str]  # (issuer, id): two issuers may choose the same id
@@ -221,7 +221,7 @@ def _known(read: tuple[Iterable[bytes], list[str]]) -> tuple[dict[Key, KnownComm
         try:
             line = _decode(text)
         except msgspec.DecodeError as error:
-            problems = [*problems, f"audit line {number} of those kept is damaged and left out: {error}"]
+            problems = [*problems, f"skipped corrupt audit line {number} of the retained files: {error}"]
             continue
         if not line.id or line.step:
             continue

@@ -56,5 +56,5 @@ class BesideCommands:
             if str(error) != self._last_poison:
                 self._last_poison = str(error)
                 facts = {"uplink": message.uplink, "topic": message.topic, "reason": str(error)}
-                _log.error("a message was refused; repetitions of this reason are not logged", extra=facts)
+                _log.error("message rejected (repetitions of this reason are not logged)", extra=facts)
             acknowledge()  # or the broker would deliver it again after each reconnect

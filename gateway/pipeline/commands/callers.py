@@ -56,10 +56,10 @@ class Callers:
                 tags = [name for name in self._index.tags_of(device) if self._may(caller, device, name)]
                 reason = f"{device} has no tag {tag!r}{nearest(tag, tags)}"
             else:
-                reason = f"there is no device {device!r}{nearest(device, self._devices)}"
+                reason = f"unknown device {device!r}{nearest(device, self._devices)}"
             return ParsedRequest(Refusal(reason=reason, target=target), NOT_FOUND)
         if not self._may(caller, device, tag):
-            reason = f"{caller} may not set {target}: `http: commands` says which tags it may"
+            reason = f"{caller} is not allowed to write {target}: `http: commands` lists the permitted tags"
             return ParsedRequest(Refusal(reason=reason, target=target), FORBIDDEN)
         layout, column = location
         parsed = parse_command(layout.points[column], payload)

@@ -46,8 +46,8 @@ _FREE: Final = Policy()
 UNDER_WAY: Final = Bound(
     noun="command_under_way",
     unit="commands",
-    what="commands that are being checked, carried out or written to the audit file",
-    beyond="further ones are refused",
+    what="commands that are being validated, executed or written to the audit file",
+    beyond="further ones are rejected",
     lost="refused",
 )
 
@@ -126,7 +126,7 @@ class CommandDispatcher(Part):
         """Yield the count of commands that are missing from the audit file."""
         yield Family(
             name="gateway_command_unaudited_commands_total",
-            help="Commands refused in a flood, answered and not in the audit file.",
+            help="Commands rejected during a flood, with a response but without an audit record.",
             kind="counter",
             samples=(Sample(self.unaudited),),
         )
@@ -161,7 +161,7 @@ class CommandDispatcher(Part):
                 message,
                 rule,
                 parsed.reply_topic,
-                CommandResult(id=parsed.id or "", outcome=Outcome.REJECTED, reason="a flood of commands"),
+                CommandResult(id=parsed.id or "", outcome=Outcome.REJECTED, reason="too many commands"),
             )
             self.flooded()
             message.acknowledge()
@@ -244,12 +244,12 @@ class CommandDispatcher(Part):
             result = await self._gatekeeper.refuse(parsed, issuer=issuer)
             self._note(parsed, result)
             return result
-        with self._at_work() as go_on:
-            if go_on is None:
+        with self._at_work() as resume_readers:
+            if resume_readers is None:
                 return await self._gatekeeper.refuse(_too_many(parsed), issuer=issuer)
 
             def progress(result: CommandResult) -> None:
-                go_on()
+                resume_readers()
                 on_progress(result)
 
             result = await self._gatekeeper.execute_parsed(
@@ -275,8 +275,8 @@ class CommandDispatcher(Part):
     async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:
         """Select a point for a client of one of the gateway's servers (select-before-operate)."""
         parsed = _asked(device, tag, value)
-        with self._at_work() as go_on:
-            if go_on is None:
+        with self._at_work() as resume_readers:
+            if resume_readers is None:
                 return await self._gatekeeper.refuse(_too_many(parsed), issuer=issuer)
             route = self._target_of(device) or _Nobody()
             result = await self._gatekeeper.select(parsed, route, issuer=issuer)
@@ -414,7 +414,7 @@ def _too_long(parsed: ParsedCommand | Refusal, size_bytes: int) -> Refusal:
 
 def _too_many(parsed: ParsedCommand | Refusal) -> Refusal:
     return Refusal(
-        reason=f"{AT_ONCE_MAX} commands are under way already",
+        reason=f"{AT_ONCE_MAX} commands are already in progress",
         target=f"{parsed.device}/{parsed.tag}" if isinstance(parsed, ParsedCommand) else parsed.target,
         reply_topic=parsed.reply_topic,
         id=parsed.id,

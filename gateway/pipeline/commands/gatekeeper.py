@@ -198,7 +198,7 @@ class Gatekeeper:
         command = self.command(parsed, issuer=issuer, policy=Policy())
         rejected = self._objection(command, Arrival(), Policy(), route, queue=Queue.NEVER)
         if rejected is None and self._selections.is_full():
-            reason = f"{SELECTIONS_MAX} points are selected already"
+            reason = f"{SELECTIONS_MAX} points are already selected"
             rejected = rejection(reason, RefusalCause.CROWDED)
         if rejected is None:
             return await self._selections.select(command, route)
@@ -313,7 +313,7 @@ class Gatekeeper:
         """
         command = queue_entry.command
         if queue_entry.waits_for:
-            waits = f"waits for the command {queue_entry.waits_for}"
+            waits = f"waiting for the command {queue_entry.waits_for}"
             await self._run_in_thread(partial(self._audit.accept, command, self._clock.wall_ns(), waits))
             on_progress(command.result(Outcome.ACCEPTED, waits))
             if (rejected := await self._wait(queue_entry, route)) is not None:
@@ -345,7 +345,7 @@ class Gatekeeper:
         late_ns = self._clock.monotonic_ns() - command.deadline_monotonic_ns
         if late_ns <= 0:
             return None
-        reason = f"its time ran out {seconds(late_ns)} before it was sent"
+        reason = f"expired {seconds(late_ns)} before it could be sent"
         return Objection(Outcome.EXPIRED, reason, RefusalCause.AGE)
 
     async def _send(
@@ -354,11 +354,13 @@ class Gatekeeper:
         try:
             result = await route.execute(command, on_sent)
         except Exception as error:
-            log.exception("a command's route failed", extra={"target": command.target, "id": command.id})
-            reason = f"its route failed, it may have been sent: {type(error).__name__}: {error}"
+            log.exception(
+                "driver failed to execute a command", extra={"target": command.target, "id": command.id}
+            )
+            reason = f"driver error, the command may have been sent: {type(error).__name__}: {error}"
             return command.result(Outcome.UNKNOWN, reason)
         if result.outcome is Outcome.ACCEPTED:
-            reason = "its route ended without saying what became of it"
+            reason = "the driver returned no final outcome"
             return command.result(Outcome.UNKNOWN, reason)
         return result if result.id == command.id else msgspec.structs.replace(result, id=command.id)
 
@@ -367,7 +369,9 @@ class Gatekeeper:
         try:
             await self._run_in_thread(partial(self._audit.finish, command, result, self._clock.wall_ns()))
         except StorageError as error:
-            log.error("a command's outcome is not in the audit file", extra=_facts(command, result, error))
+            log.error(
+                "cannot write a command's outcome to the audit file", extra=_facts(command, result, error)
+            )
 
     async def _refuse(self, command: Command, result: CommandResult, *, step: str = "") -> CommandResult:
         self.outcomes[result.outcome] += 1
@@ -378,7 +382,9 @@ class Gatekeeper:
                 partial(self._audit.refuse, command, result, self._clock.wall_ns(), step)
             )
         except StorageError as error:
-            log.error("a refused command is not in the audit file", extra=_facts(command, result, error))
+            log.error(
+                "cannot write a rejected command to the audit file", extra=_facts(command, result, error)
+            )
         return result
 
     async def _answer_again(
@@ -386,7 +392,7 @@ class Gatekeeper:
     ) -> CommandResult:
         if request != remembered.said:
             target, value = msgspec.json.decode(remembered.said)
-            reason = f"the id was used before, for {target} = {value}; expected an id of its own"
+            reason = f"the id was already used for {target} = {value}; expected a unique id"
             return await self._refuse(command, command.result(Outcome.REJECTED, reason))
         result_future = self._answers.get(remembered.key)
         return remembered.result if result_future is None else await asyncio.shield(result_future)
@@ -440,8 +446,8 @@ class Gatekeeper:
         try:
             reason = route.value_objection(command)
         except Exception as error:  # the issuer must get a result even if the driver raises
-            log.exception("a driver fails to judge a value", extra={"target": command.target})
-            reason = f"its driver fails to judge the value: {type(error).__name__}: {error}"
+            log.exception("driver failed to validate a value", extra={"target": command.target})
+            reason = f"the driver failed to validate the value: {type(error).__name__}: {error}"
             return rejection(f"{command.target}: {reason}", RefusalCause.DEVICE)
         return rejection(f"{command.target}: {reason}", RefusalCause.VALUE) if reason else None
 
@@ -449,7 +455,7 @@ class Gatekeeper:
         late_ns = self._clock.monotonic_ns() - command.deadline_monotonic_ns
         if late_ns <= 0:
             return None
-        return Objection(Outcome.EXPIRED, f"its time ran out {seconds(late_ns)} ago", RefusalCause.AGE)
+        return Objection(Outcome.EXPIRED, f"expired {seconds(late_ns)} ago", RefusalCause.AGE)
 
     def _objection_to_device(self, command: Command) -> Objection | None:
         if offline := self.offline_reason(command.device):
@@ -480,7 +486,7 @@ class Gatekeeper:
 
 
 def _unwritten(audit_error: str) -> Objection:
-    return rejection(f"{audit_error}; what cannot be audited is not carried out", RefusalCause.STORAGE)
+    return rejection(f"{audit_error}; commands that cannot be audited are not executed", RefusalCause.STORAGE)
 
 
 def _facts(command: Command, result: CommandResult, error: Exception) -> dict[str, str]:

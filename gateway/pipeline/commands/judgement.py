@@ -73,7 +73,7 @@ def objection_to_target(command: Command, points: Mapping[str, Writable]) -> Obj
     if writable is None:
         return rejection(f"there is no point {command.target}", RefusalCause.NOT_WRITABLE)
     if not writable.point.writable:
-        reason = f"{command.target} is read-only: it has no write: in the configuration"
+        reason = f"{command.target} is read-only: it has no `write:` in the configuration"
         return rejection(reason, RefusalCause.NOT_WRITABLE)
     if reason := _objection_to_value(writable, command.value):
         return rejection(f"{command.target}: {reason}", RefusalCause.VALUE)
@@ -92,10 +92,10 @@ def objection_to_role(target: str, role: Role | None, points: Mapping[str, Writa
 def objection_to_arrival(arrival: Arrival) -> Objection | None:
     """Return a rejection for a retained message, or for a redelivery without an id."""
     if arrival.retained:
-        reason = "a retained message is of any age; publish commands without retain"
+        reason = "the age of a retained message is unknown; publish commands without retain"
         return rejection(reason, RefusalCause.AGE)
     if arrival.redelivered and not arrival.has_own_id:
-        reason = 'a redelivery without an id may have been carried out before; expected an "id"'
+        reason = 'a redelivered command without an id may already have been executed; expected an "id"'
         return rejection(reason, RefusalCause.AGE)
     return None
 
@@ -109,17 +109,17 @@ def objection_to_age(command: Command, arrival: Arrival, policy: Policy, clock: 
     if command.issued_ns is not None and synchronised:
         age_ns = clock.wall_ns() - command.issued_ns
         if age_ns > ttl_ns:
-            reason = f"issued {seconds(age_ns)} ago, may be {seconds(ttl_ns)} old at most"
+            reason = f"issued {seconds(age_ns)} ago, but the maximum age is {seconds(ttl_ns)}"
             return Objection(Outcome.EXPIRED, reason, RefusalCause.AGE)
         if age_ns < -CLOCK_SKEW_NS_MAX:
-            reason = f"issued {seconds(-age_ns)} in the future by our synchronised clock"
+            reason = f"issued {seconds(-age_ns)} in the future, according to the gateway's synchronised clock"
             return rejection(reason, RefusalCause.AGE)
         return None
     lives = arrival.expiry_ns is not None and arrival.expiry_ns <= ttl_ns and not arrival.redelivered
     if policy.age_proof is AgeProof.LIVE_DELIVERY and lives:
         return None
     detail = 'it has no issue time, expected "t"' if command.issued_ns is None else UNSYNCHRONISED
-    reason = f"may be {seconds(ttl_ns)} old at most, and its age cannot be verified: {detail}"
+    reason = f"the maximum age is {seconds(ttl_ns)}, and the command's age cannot be verified: {detail}"
     return rejection(reason, RefusalCause.AGE)
 
 
@@ -137,9 +137,9 @@ def _objection_to_value(writable: Writable, value: Value) -> str:
     low = max((limit for limit in (writable.low, point.low) if limit is not None), default=None)
     high = min((limit for limit in (writable.high, point.high) if limit is not None), default=None)
     if low is not None and value < low:
-        return f"{value}{unit} is below {exact(low)}{unit}, the least that may be written"
+        return f"{value}{unit} is below the minimum of {exact(low)}{unit}"
     if high is not None and value > high:
-        return f"{value}{unit} is above {exact(high)}{unit}, the most that may be written"
+        return f"{value}{unit} is above the maximum of {exact(high)}{unit}"
     return ""
 
 

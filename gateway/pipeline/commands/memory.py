@@ -18,16 +18,16 @@ UNFINISHED_MAX: Final = IN_PROGRESS_MAX * (1 + WAITING_MAX)
 TAKEN: Final = Bound(
     noun="command_taken",
     unit="commands",
-    what="remembered ids of accepted commands, so that none is carried out twice",
-    beyond="the oldest is forgotten",
+    what="remembered ids of accepted commands, so that none is executed twice",
+    beyond="the oldest is evicted",
     lost="forgotten",
     holds=("memory.Memory._known",),
 )
 REFUSED: Final = Bound(
     noun="command_refused",
     unit="commands",
-    what="remembered ids of refused commands",
-    beyond="the oldest is forgotten",
+    what="remembered ids of rejected commands",
+    beyond="the oldest is evicted",
     lost="forgotten",
 )
 

@@ -44,7 +44,7 @@ HELD: Final = Bound(
     noun="intervention_held",
     unit="tags",
     what="tags that are substituted, blocked or inhibited",
-    beyond="further ones are refused",
+    beyond="further ones are rejected",
     lost="refused",
 )
 GATEWAY: Final = "gateway"  # actor recorded in the audit when an override expires
@@ -98,11 +98,11 @@ class ManualOverrides(Part):
         except StorageError as error:
             self.damage = str(error)
             _log.error(
-                "what people inhibited is not known: no command is carried out until `gateway release --all`",
+                "cannot read the stored overrides: all commands are blocked until `gateway release --all`",
                 extra={"reason": self.damage},
             )
         if self._held:
-            _log.warning("people's interventions hold", extra={"tags": len(self._held)})
+            _log.warning("manual overrides are active", extra={"tags": len(self._held)})
 
     def show(self) -> None:
         """Apply the overridden values to the hub.
@@ -114,8 +114,8 @@ class ManualOverrides(Part):
     def objection(self, target: str) -> str:
         """Return why writes to a tag are blocked now, or "" if they are not."""
         if self.damage:
-            reason = f"it is not known whether {target} is inhibited ({self.damage})"
-            return f"{reason}; `gateway release --all` ends this"
+            reason = f"cannot determine whether {target} is inhibited ({self.damage})"
+            return f"{reason}; run `gateway release --all` to clear this"
         return self._held.objection(target)
 
     def of(self, tag: str) -> tuple[Intervention, ...]:
@@ -133,9 +133,9 @@ class ManualOverrides(Part):
     def expire(self) -> None:
         """Release the overrides that have expired. Called every second."""
         now_ns = self._clock.monotonic_ns()
-        over = [intervention for intervention, end_ns in self._ends_ns.items() if end_ns <= now_ns]
-        if over and not self._turn.locked():
-            self._launch("interventions end", self._end(over))
+        expired = [intervention for intervention, end_ns in self._ends_ns.items() if end_ns <= now_ns]
+        if expired and not self._turn.locked():
+            self._launch("expire overrides", self._end(expired))
 
     # OperatorSource
 
@@ -165,12 +165,12 @@ class ManualOverrides(Part):
         try:
             async with self._turn:
                 await (self._release(request) if request.action == "release" else self._do(request))
-        except _No as no:
-            on_rejected(no.code, str(no))
+        except _No as rejection:
+            on_rejected(rejection.code, str(rejection))
         except StorageError as error:
             on_rejected(503, f"{error}; nothing was changed")
         except Exception:
-            on_rejected(500, "it failed; the log of the gateway has the details")
+            on_rejected(500, "internal error; see the gateway's log for details")
             raise
         else:
             active = self._held.all() if request.tag == EVERY_TAG else self._held.of(request.tag)
@@ -178,7 +178,7 @@ class ManualOverrides(Part):
 
     async def _do(self, request: OverrideRequest) -> None:
         if self.damage:
-            raise _No(409, f"{self.damage}; `gateway release --all` first")
+            raise _No(409, f"{self.damage}; run `gateway release --all` first")
         point = self._hub.image.point(*request.tag.split("/"))
         if point is None:
             raise _No(404, f"there is no tag {request.tag}")
@@ -189,7 +189,8 @@ class ManualOverrides(Part):
         new = Intervention(
             tag=request.tag,
             kind=kind,
-            value=_value(point, request.value) if request.value is not None else None,  # type: ignore[arg-type]  # `_value` never returns bytes
+            # `_value` never returns bytes
+            value=_value(point, request.value) if request.value is not None else None,  # type: ignore[arg-type]
             by=request.by,
             why=request.why,
             since_ns=now_ns,
@@ -198,23 +199,29 @@ class ManualOverrides(Part):
         interventions = self._held.with_one(new)
         if len(interventions) > INTERVENTIONS_MAX:
             self._crowded_out += 1
-            raise _No(409, f"{INTERVENTIONS_MAX} interventions hold, more may not")
+            raise _No(409, f"too many manual overrides: the limit is {INTERVENTIONS_MAX}")
         await self._change(interventions, [_line(new, new.kind.value, by=new.by, why=new.why, now_ns=now_ns)])
 
     async def _release(self, request: OverrideRequest) -> None:
         released = self._held.all() if request.tag == EVERY_TAG else self._held.of(request.tag)
         if not released and not (self.damage and request.tag == EVERY_TAG):
-            reason = "nothing is held" if request.tag == EVERY_TAG else f"nobody holds {request.tag}"
+            reason = (
+                "no manual overrides are active"
+                if request.tag == EVERY_TAG
+                else f"{request.tag} has no manual override"
+            )
             raise _No(404, reason)
         await self._let_go(released, by=request.by, why=request.why)
         if request.tag == EVERY_TAG:
             self.damage = ""
 
-    async def _end(self, over: list[Intervention]) -> None:
+    async def _end(self, expired: list[Intervention]) -> None:
         async with self._turn:
-            still = [intervention for intervention in over if intervention in self._held.of(intervention.tag)]
-            if still:
-                await self._let_go(still, by=GATEWAY, why="its time is over")
+            still_active = [
+                intervention for intervention in expired if intervention in self._held.of(intervention.tag)
+            ]
+            if still_active:
+                await self._let_go(still_active, by=GATEWAY, why="expired")
 
     async def _let_go(
         self, released: tuple[Intervention, ...] | list[Intervention], *, by: str, why: str
@@ -226,7 +233,7 @@ class ManualOverrides(Part):
         ]
         if self.damage:
             time = rfc3339(now_ns) or str(now_ns)
-            action = "released from what was not known"
+            action = "released from unknown overrides"
             lines.append(InterventionLine(time=time, by=by, tag=EVERY_TAG, did=action, why=why))
         await self._change(self._held.without(released), lines)
 
@@ -240,13 +247,13 @@ class ManualOverrides(Part):
             await self._run_in_thread(partial(self._file.write, interventions))
         except StorageError:
             for line in lines:
-                undone = msgspec.structs.replace(line, did=f"not {line.did}: it could not be kept")
+                undone = msgspec.structs.replace(line, did=f"not {line.did}: it could not be stored")
                 await self._run_in_thread(partial(self._audit.intervene, undone))
             raise
         self._hold(interventions)
         self.show()
         for line in lines:
-            _log.warning("people intervene", extra={"tag": line.tag, "did": line.did, "by": line.by})
+            _log.warning("manual override changed", extra={"tag": line.tag, "did": line.did, "by": line.by})
 
     def _hold(self, interventions: Interventions) -> None:
         self._held = interventions

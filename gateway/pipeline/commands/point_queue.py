@@ -20,14 +20,14 @@ RUNNING: Final = Bound(
     noun="command_running",
     unit="commands",
     what="commands in progress, one for each tag",
-    beyond="further ones are refused",
+    beyond="further ones are rejected",
     lost="refused",
 )
 WAITING: Final = Bound(
     noun="command_waiting",
     unit="commands",
-    what="set-points that wait for their turn, at most 16 for a tag",
-    beyond="further ones are refused",
+    what="queued set-points, at most 16 for a tag",
+    beyond="further ones are rejected",
     lost="refused",
 )
 
@@ -57,7 +57,7 @@ class PointQueues:
 
     def levels(self) -> tuple[Level, Level]:
         """Return the numbers of running and queued commands, with their limits."""
-        waiting = sum(len(turns) - 1 for turns in self._by_target.values())
+        waiting = sum(len(entries) - 1 for entries in self._by_target.values())
         return (
             RUNNING.at(self._under_way(), IN_PROGRESS_MAX, self._crowded_out),
             WAITING.at(waiting, IN_PROGRESS_MAX * WAITING_MAX, self._turned_away),
@@ -65,16 +65,16 @@ class PointQueues:
 
     def objection(self, command: Command, queue: Queue) -> Objection | None:
         """Return a rejection if the command can neither start nor be queued now."""
-        turns = self._by_target.get(command.target)
-        if turns is None:
+        entries = self._by_target.get(command.target)
+        if entries is None:
             return None
         if queue is Queue.NEVER or command.selection:
-            return rejection(_busy(turns), RefusalCause.BUSY)
-        if queue is Queue.EVERY and len(turns) > WAITING_MAX:
+            return rejection(_busy(entries), RefusalCause.BUSY)
+        if queue is Queue.EVERY and len(entries) > WAITING_MAX:
             self._turned_away += 1
             reason = (
-                f"{WAITING_MAX} commands wait for {command.target} already, where its write has "
-                "queue: latest only the newest does"
+                f"{WAITING_MAX} commands are already queued for {command.target}; set queue: latest in its "
+                "write settings to keep only the newest"
             )
             return rejection(reason, RefusalCause.CROWDED)
         return None
@@ -84,23 +84,23 @@ class PointQueues:
         if command.target in self._by_target or self._under_way() < IN_PROGRESS_MAX:
             return None
         self._crowded_out += 1
-        reason = f"{IN_PROGRESS_MAX} commands are under way, {IN_PROGRESS_MAX} may be"
+        reason = f"{IN_PROGRESS_MAX} commands are already in progress, the limit is {IN_PROGRESS_MAX}"
         return rejection(reason, RefusalCause.CROWDED)
 
     def enter(self, command: Command, queue: Queue, *, is_carried: bool = False) -> CommandTurn:
         """Enqueue a command that has passed `objection`. The caller must always call `leave` afterwards."""
-        turns = self._by_target.setdefault(command.target, [])
+        entries = self._by_target.setdefault(command.target, [])
         if queue is Queue.LATEST:
-            reason = f"overtaken by the newer command {command.id} before it was sent"
-            for waiting in turns[1:]:
+            reason = f"superseded by the newer command {command.id} before it was sent"
+            for waiting in entries[1:]:
                 waiting.begun.set_result(rejection(reason, RefusalCause.OVERTAKEN))
-            del turns[1:]
+            del entries[1:]
         entry = CommandTurn(command, asyncio.get_running_loop().create_future(), is_carried=is_carried)
-        if turns:
-            entry.waits_for = turns[-1].command.id
+        if entries:
+            entry.waits_for = entries[-1].command.id
         else:
             entry.begun.set_result(None)
-        turns.append(entry)
+        entries.append(entry)
         return entry
 
     async def wait(self, entry: CommandTurn, *, within_ns: int) -> Objection | None:
@@ -110,25 +110,25 @@ class PointQueues:
         await asyncio.wait([entry.begun], timeout=max(within_ns, 0) / 1e9)
         if entry.begun.done():
             return entry.begun.result()
-        reason = f"its time ran out while it waited: {_busy(self._by_target[entry.command.target])}"
+        reason = f"expired while waiting: {_busy(self._by_target[entry.command.target])}"
         return Objection(Outcome.EXPIRED, reason, RefusalCause.BUSY)
 
     def leave(self, entry: CommandTurn) -> None:
         """Remove a command from its queue and let the next one start."""
         target = entry.command.target
-        turns = self._by_target.get(target, [])
-        if entry not in turns:
+        entries = self._by_target.get(target, [])
+        if entry not in entries:
             return  # a newer command has superseded it
-        turns.remove(entry)
-        if not turns:
+        entries.remove(entry)
+        if not entries:
             del self._by_target[target]
-        elif not turns[0].begun.done():
-            turns[0].begun.set_result(None)
+        elif not entries[0].begun.done():
+            entries[0].begun.set_result(None)
 
     def _under_way(self) -> int:
-        return sum(not turns[0].is_carried for turns in self._by_target.values())
+        return sum(not entries[0].is_carried for entries in self._by_target.values())
 
 
-def _busy(turns: list[CommandTurn]) -> str:
-    first = turns[0].command
+def _busy(entries: list[CommandTurn]) -> str:
+    first = entries[0].command
     return f"{first.target} is busy with the command {first.id}"

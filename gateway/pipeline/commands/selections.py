@@ -28,7 +28,7 @@ SELECTED: Final = Bound(
     noun="command_selected",
     unit="points",
     what="tags that are selected and not operated yet",
-    beyond="further selections are refused",
+    beyond="further selections are rejected",
     lost="refused",
 )
 
@@ -68,7 +68,8 @@ class Selections:
             if not command.selection:
                 return None
             reason = (
-                f"no selection {command.selection} of {command.target}: it was used, cancelled or ran out"
+                f"no selection {command.selection} of {command.target}: it was used, was cancelled or "
+                "has expired"
             )
             return rejection(reason, RefusalCause.NOT_SELECTED)
         first = selected.command
@@ -108,15 +109,17 @@ class Selections:
         try:
             await self._note(command, accepted, "select")
         except StorageError as error:
-            reason = f"{error}; what cannot be audited is not carried out"
+            reason = f"{error}; commands that cannot be audited are not executed"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.STORAGE)
         if not isinstance(route, SelectTarget):
             return accepted
         try:
             result = await route.select(command)
         except Exception as error:
-            log.exception("a selection's route failed", extra={"target": command.target, "id": command.id})
-            reason = f"its route failed: {type(error).__name__}: {error}"
+            log.exception(
+                "driver failed to select a point", extra={"target": command.target, "id": command.id}
+            )
+            reason = f"driver error: {type(error).__name__}: {error}"
             result = command.result(Outcome.UNKNOWN, reason)
         if result.outcome is Outcome.ACCEPTED:
             return accepted
@@ -165,14 +168,14 @@ class Selections:
             async with asyncio.timeout(CANCEL_S):
                 await route.cancel(command.id)
         except Exception:  # the device's own timeout will end the selection
-            log.exception("a selection is not cancelled at its device", extra={"target": command.target})
+            log.exception("cannot cancel a selection on the device", extra={"target": command.target})
 
     async def _write_down(self, command: Command, result: CommandResult, step: str) -> None:
         try:
             await self._note(command, result, step)
         except StorageError as error:
             log.error(
-                "the end of a selection is not in the audit file",
+                "cannot write the end of a selection to the audit file",
                 extra={"target": command.target, "id": command.id, "fault": str(error)},
             )
 

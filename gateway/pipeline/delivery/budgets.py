@@ -80,7 +80,10 @@ class Budgets:
             self._known = self._file.read()
         except StorageError as error:
             self._known = {}
-            _log.error("budgets of uplinks begin anew", extra={"reason": str(error)})
+            _log.error(
+                "cannot read the uplinks' budget usage: counting restarts from zero",
+                extra={"reason": str(error)},
+            )
 
     def _uses(self) -> dict[str, BudgetUse]:
         return {**(self._known or {}), **{name: meter.use for name, meter in self._meters.items()}}
@@ -143,16 +146,14 @@ class Budgets:
         try:
             self._file.write(uses)
         except StorageError as error:
-            _log.error("what uplinks used of their budgets is not kept", extra={"reason": str(error)})
+            _log.error("cannot save the uplinks' budget usage", extra={"reason": str(error)})
 
     # Reporting
 
     def _tell(self, name: str, meter: BudgetMeter) -> None:
         if meter.is_short and name not in self._short:
             self._short.add(name)
-            _log.warning(
-                "the budget of an uplink is nearly used up", extra={"uplink": name, "used": _said(meter)}
-            )
+            _log.warning("uplink data budget is nearly used up", extra={"uplink": name, "used": _said(meter)})
         elif not meter.is_short:
             self._short.discard(name)
         alarms = self._alarms()

@@ -51,7 +51,10 @@ class CounterKeeper:
         try:
             counts = self._file.read()
         except StorageError as error:
-            _log.error("calculated counters begin anew", extra={"reason": str(error)})
+            _log.error(
+                "cannot read the saved calculated counters: they restart from their initial values",
+                extra={"reason": str(error)},
+            )
             return ()
         self._saved = hash(counts)
         return counts
@@ -114,5 +117,8 @@ class CounterKeeper:
                 give_back()  # encoding used megabytes that are not needed for minutes
         except StorageError as error:
             if not self._is_failing:
-                _log.error("calculated counters are not kept for a restart", extra={"reason": str(error)})
+                _log.error(
+                    "cannot save the calculated counters: they will not survive a restart",
+                    extra={"reason": str(error)},
+                )
             self._is_failing = True

@@ -127,12 +127,14 @@ class Deliveries(Part):
             if name in self._corrected or name in successors:
                 continue
             _log.warning(
-                "a rule is gone, and what it has kept is not delivered yet",
+                "a removed rule still has an undelivered backlog",
                 extra={
                     "rule": name,
                     "lane": lane.name.lower(),
                     "records_max": removed.outbox.backlog,
-                    "now": "delivered as it said" if removed.kept.taker in site.uplinks else "kept on disk",
+                    "now": "delivered with the rule's previous settings"
+                    if removed.kept.taker in site.uplinks
+                    else "kept on disk",
                 },
             )
         self._known = deliveries
@@ -319,9 +321,8 @@ class Deliveries(Part):
         """Warn about the backlog of uplinks that a reload has removed."""
         return ServiceHealth(
             warnings=tuple(
-                f"up to {removed.outbox.backlog} batches wait for uplink {removed.kept.taker}, which was "
-                "removed:"
-                f" restore its rule ({name}) to deliver them"
+                f"up to {removed.outbox.backlog} batches are waiting for uplink {removed.kept.taker}, which "
+                f"was removed: restore its rule ({name}) to deliver them"
                 for (name, _lane), removed in self._stranded.items()
             )
         )
@@ -388,7 +389,7 @@ class Deliveries(Part):
             wake()
 
     def disk_failed(self) -> None:
-        """Tell all outboxes that the gateway continues without the disk. See `Outbox.disk_failed`."""
+        """Notify all outboxes that the gateway continues without the disk. See `Outbox.disk_failed`."""
         for delivery in (*self._known.values(), *self._leaving.values()):
             delivery.outbox.disk_failed()
 

@@ -40,12 +40,14 @@ UNSAVED_MAX: Final = 5_000
 READY_MAX: Final = 512  # messages that are read ahead
 SAVE_DELAY_S: Final = 0.2  # delay between two write-only transactions
 SAVE_TIME_NS: Final = 60 * NS_PER_S
-ORPHAN_ADVICE: Final = "send its refused messages through another uplink with `resend --via`, or discard them"
+ORPHAN_ADVICE: Final = (
+    "send its rejected messages through another uplink with `resend --via`, or discard them"
+)
 
 REFUSED: Final = Bound(
     noun="uplink_refused",
     unit="bytes",
-    what="messages on disk that the receiver refused, for each rule (`buffer: max`)",
+    what="messages on disk that the receiver rejected, for each rule (`buffer: max`)",
     beyond="the oldest are dropped; `block`: the uplink pauses",
     lost_unit="messages",
     labels=("uplink",),
@@ -114,7 +116,7 @@ class RefusedMessages:
             except StorageError as error:
                 if not self.error:
                     _log.error(
-                        "cannot store refused messages; they wait in the journal",
+                        "cannot store rejected messages; they remain in the journal",
                         extra={"uplink": self._uplink, "reason": str(error)},
                     )
                 self.error = str(error)
@@ -302,7 +304,7 @@ class RefusedMessages:
         self._is_due = True
         if not self._is_working:
             self._is_working = True
-            self._launch(f"refused messages of {self._uplink}", self._work())
+            self._launch(f"rejected messages of {self._uplink}", self._work())
 
     async def _work(self) -> None:
         try:

@@ -175,7 +175,7 @@ class RefusedFile:
         damaged = self._path.replace(next(name for name in names if not name.exists()))
         self._damaged += (damaged,)
         _log.error(
-            "the file of refused messages is damaged: it was renamed, and its messages are not resent",
+            "the file of rejected messages is corrupt: it was renamed, and its messages will not be resent",
             extra={"file": str(damaged), "reason": reason},
         )
 

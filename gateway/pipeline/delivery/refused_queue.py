@@ -68,7 +68,7 @@ class RetryQueue:
         if not topic.reason and self.logged < LOGGED_MAX:
             self.logged += 1
             _log.error(
-                "messages of a topic are refused; they stay on disk and are retried",
+                "messages on a topic were rejected; they stay on disk and will be retried",
                 extra={"uplink": self._uplink, "topic": topic.text, "reason": rejection.reason},
             )
         is_unknown = rejection.scope is RefusalScope.UNKNOWN
@@ -127,7 +127,7 @@ class RetryQueue:
     def update_topics(self, stored: Mapping[bytes, object], unsaved: Collection[bytes]) -> None:
         """Add the topics found in the file, and remove those that have no messages left."""
         for name in stored.keys() - self.topics.keys():
-            self.topic(name, "refused before the last restart")
+            self.topic(name, "rejected before the last restart")
         for name in self.topics.keys() - stored.keys():
             topic = self.topics[name]
             if name in unsaved or topic.ready or topic.taken:
@@ -138,6 +138,6 @@ class RetryQueue:
             if topic.is_open and self.logged < LOGGED_MAX:
                 self.logged += 1
                 _log.info(
-                    "the refused messages of a topic were delivered",
+                    "the rejected messages of a topic have been delivered",
                     extra={"uplink": self._uplink, "topic": topic.text},
                 )

@@ -74,7 +74,7 @@ class RefusedRequests:
         for topic in request.topics:
             if topic.encode() not in store.topics:
                 raise ValueError(f"topic: found {topic!r}, expected one that `gateway uplinks refused` lists")
-        self._launch(f"{request.action} refused messages", self._respond(request, store, done, refused))
+        self._launch(f"{request.action} rejected messages", self._respond(request, store, done, refused))
 
     def topics(self) -> RefusedList:
         """Return the topics that have stored messages."""

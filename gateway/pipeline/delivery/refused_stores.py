@@ -79,7 +79,8 @@ class RefusedStores:
                 continue
             if store.topics or store.error or store.contents.damaged:
                 _log.warning(
-                    "refused messages belong to an uplink that is not configured", extra={"uplink": name}
+                    "stored rejected messages belong to an uplink that is not configured",
+                    extra={"uplink": name},
                 )
             else:
                 await self.by_uplink.pop(name).close()
@@ -119,7 +120,7 @@ class RefusedStores:
         except FileNotFoundError:
             return []
         except OSError as error:
-            _log.error("cannot read the stored refused messages", extra={"reason": str(error)})
+            _log.error("cannot read the stored rejected messages", extra={"reason": str(error)})
             return []
 
     def _republish(self, uplink: str, buffer: str) -> bool:

@@ -75,8 +75,8 @@ def find_renames(removed: Iterable[str], added: Collection[Subscription]) -> Map
             and name not in renames
             and name.endswith(ending(subscription))
         ]
-        olds, news = [old for old, _ in candidates], [new for _, new in candidates]
-        renames |= {old: new for old, new in candidates if olds.count(old) == news.count(new) == 1}
+        old_names, new_names = [old for old, _ in candidates], [new for _, new in candidates]
+        renames |= {old: new for old, new in candidates if old_names.count(old) == new_names.count(new) == 1}
     return renames
 
 

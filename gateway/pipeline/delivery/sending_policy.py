@@ -73,7 +73,7 @@ def _reason(by_line: Sparing, by_budget: Sparing, closed: Collection[str], state
     if by_budget is Sparing.ALL_BUT_ALARMS:
         return "only alarms are sent: the data budget is used up"
     if by_line is not Sparing.NOTHING:
-        return f"rules do as on_slow_line says: the line is {state}"
+        return f"throttled according to on_slow_line: the network link is {state}"
     if by_budget is not Sparing.NOTHING:
-        return "rules do as on_slow_line says: the data budget would not last"
-    return f"outside of its hours: {', '.join(sorted(closed))}" if closed else ""
+        return "throttled according to on_slow_line: the data budget would run out early"
+    return f"outside sending hours: {', '.join(sorted(closed))}" if closed else ""

@@ -64,7 +64,10 @@ class ServerEventLog:
             self._saved = {} if body is None else msgspec.json.decode(body, type=dict[str, Count])
         except (StorageError, msgspec.MsgspecError) as error:
             facts = {"file": str(self._file.path), "reason": str(error)}
-            _log.error("counters that masters cleared show what devices say again", extra=facts)
+            _log.error(
+                "cannot read the saved counter resets: resettable counters show the devices' values again",
+                extra=facts,
+            )
             return ResettableCounters(blocks, {}, unknown=Count(has_jumped=True))
         return ResettableCounters(blocks, self._saved)
 
@@ -82,14 +85,14 @@ class ServerEventLog:
     async def freeze(self, points: Sequence[str], *, clear: bool) -> Mapping[str, Frozen]:
         """Freeze counters, reset them if `clear` is set, and save the result before returning it."""
         async with self._turn:
-            tallies, at_ns = self._hub.tallies, self._clock.wall_ns()
+            counters, at_ns = self._hub.tallies, self._clock.wall_ns()
             frozen = {point: self._frozen_now(point, at_ns) for point in points}
-            counts = tallies.with_frozen(frozen, clear=clear)
+            counts = counters.with_frozen(frozen, clear=clear)
             await self._run_in_thread(partial(self._write, counts))
             self._saved = counts
-            tallies = self._hub.tallies  # a reload may have replaced the object; the counts carry over
-            configured = [point for point in points if point in tallies.counts]
-            for batch in tallies.set(configured, counts, self._clock.wall_ns(), self._clock.monotonic_ns()):
+            counters = self._hub.tallies  # a reload may have replaced the object; the counts carry over
+            configured = [point for point in points if point in counters.counts]
+            for batch in counters.set(configured, counts, self._clock.wall_ns(), self._clock.monotonic_ns()):
                 self._hub.put(batch)
         return frozen
 
@@ -102,7 +105,7 @@ class ServerEventLog:
         if is_due:
             self._next_ns = now_ns + SAVE_EVERY_NS
         if not self._turn.locked() and (_standing(counts) != _standing(self._saved or {}) or is_due):
-            self._launch("save tallies", self.save())
+            self._launch("save resettable counters", self.save())
 
     async def save(self) -> None:
         """Save the current counter values, and log an error if that fails."""
@@ -113,7 +116,7 @@ class ServerEventLog:
             try:
                 await self._run_in_thread(partial(self._write, counts))
             except StorageError as error:
-                _log.error("counters that masters clear are not kept", extra={"reason": str(error)})
+                _log.error("cannot save the resettable counters", extra={"reason": str(error)})
             self._saved = counts
 
     def _write(self, counts: Mapping[str, Count]) -> None:

@@ -48,34 +48,34 @@ class ByteShares:
     @property
     def sent_bytes(self) -> int:
         """Total number of bytes sent by all senders."""
-        return sum([turn.sender.sent_bytes for turn in self._turns])
+        return sum([share.sender.sent_bytes for share in self._turns])
 
     def take(self) -> Entry | None:
         """Return a record from the first sender in fair-queueing order that has one."""
-        turns = self._turns
-        if len(turns) == 1:  # a single sender needs no scheduling
-            return turns[0].sender.take()
+        shares = self._turns
+        if len(shares) == 1:  # a single sender needs no scheduling
+            return shares[0].sender.take()
         if self._last is not None:
             self._charge(self._last)
             self._last = None
-        turns.sort(key=lambda turn: turn.due)
-        for index, turn in enumerate(turns):
-            entry = turn.sender.take()
+        shares.sort(key=lambda turn: turn.due)
+        for index, share in enumerate(shares):
+            entry = share.sender.take()
             if entry is not None:
-                self._now = turn.due = max(turn.due, self._now)
-                self._last = turn
-                turns.append(turns.pop(index))  # on a tie, the sender that was just served goes last
+                self._now = share.due = max(share.due, self._now)
+                self._last = share
+                shares.append(shares.pop(index))  # on a tie, the sender that was just served goes last
                 return entry
         return None
 
-    def _charge(self, turn: _Turn) -> None:
+    def _charge(self, share: _Turn) -> None:
         """Charge a sender for its last record, which has been sent by now.
 
         The charge is at least one byte, so senders that count no bytes are served round-robin.
         """
-        sent = turn.sender.sent_bytes
-        turn.due += max(1, sent - turn.sent_bytes) / turn.weight
-        turn.sent_bytes = sent
+        sent = share.sender.sent_bytes
+        share.due += max(1, sent - share.sent_bytes) / share.weight
+        share.sent_bytes = sent
 
 
 def shares_of(outboxes: Sequence[Outbox]) -> Sender:

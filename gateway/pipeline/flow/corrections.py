@@ -89,9 +89,9 @@ class Corrections:
 
 
 def _trusted(current: Quality, driver_quality: Quality) -> Quality:
-    """Remove the doubt about the clock from a quality.
+    """Remove the clock uncertainty from a quality.
 
-    `driver_quality` is the quality that the driver gave.
+    `driver_quality` is the quality that the driver reported.
     """
     rest = current & ~q.CLOCK_NOT_SYNCHRONISED
     return driver_quality if rest == q.UNCERTAIN else rest

@@ -44,10 +44,14 @@ class Setting(msgspec.Struct, frozen=True):
 
 def learning(setting: Setting) -> str:
     """Return a human-readable description of the learning period and of when results begin."""
-    begins = {"outlier": "after a tenth of it", "season": "on the third day", "unusual": "after it"}
+    begins = {
+        "outlier": "after a tenth of that period",
+        "season": "on the third day",
+        "unusual": "after that period",
+    }
     if setting.function not in begins:
         return ""
-    return f"from {duration_text(int(setting.learn_s * NS_PER_S))}; speaks {begins[setting.function]}"
+    return f"from {duration_text(int(setting.learn_s * NS_PER_S))}; results begin {begins[setting.function]}"
 
 
 class PeakScore(msgspec.Struct):

@@ -109,7 +109,7 @@ class DeviceClock:
             self._log_change()
 
     def can_judge(self) -> bool:
-        """Return whether the gateway's own clock is good enough to doubt another."""
+        """Return whether the gateway's own clock is reliable enough to check a device's clock."""
         return self._clock.is_synchronised() or self._clock.wall_ns() >= _NEVER_SET_NS
 
     def warning(self) -> str:
@@ -141,4 +141,4 @@ class DeviceClock:
                 _log.info("device clock is correct again", extra=facts)
         elif not self._is_logged and (self._logged_ns is None or now_ns - self._logged_ns >= LOG_EVERY_NS):
             self._is_logged, self._logged_ns = True, now_ns
-            _log.warning("device clock is far off", extra={**facts, "reason": self.warning()})
+            _log.warning("device clock has a large offset", extra={**facts, "reason": self.warning()})

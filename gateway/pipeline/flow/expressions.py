@@ -280,10 +280,10 @@ class ScaledTarget:
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
         """Execute a command with its value in device units, and convert the read-back value."""
-        turned = self._turned(command)
-        if isinstance(turned, CommandResult):
-            return turned
-        result = await self._target.execute(turned, on_sent)
+        converted = self._turned(command)
+        if isinstance(converted, CommandResult):
+            return converted
+        result = await self._target.execute(converted, on_sent)
         if command.target not in self._writes:
             return result
         tag_expression = self._tags.get(command.target)
@@ -325,11 +325,11 @@ class ScaledTarget:
 
     async def select(self, command: Command) -> CommandResult:
         """Select a command before it is executed. If the driver has no select step, accept it."""
-        turned = self._turned(command)
-        if isinstance(turned, CommandResult):
-            return turned
+        converted = self._turned(command)
+        if isinstance(converted, CommandResult):
+            return converted
         if isinstance(self._target, SelectTarget):
-            return await self._target.select(turned)
+            return await self._target.select(converted)
         return command.result(Outcome.ACCEPTED)
 
     async def cancel(self, selection: str) -> None:
@@ -345,7 +345,7 @@ class ScaledTarget:
         try:
             return msgspec.structs.replace(command, value=write(command.value))
         except (ArithmeticError, ValueError) as error:
-            reason = f"found {command.value!r}, for which its expression has no value ({error})"
+            reason = f"found {command.value!r}, for which its expression cannot be evaluated ({error})"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
 
 

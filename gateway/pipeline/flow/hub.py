@@ -158,10 +158,10 @@ class Counters:
 
 
 class Hub:
-    """The bus of the gateway is this function call. Implements `Sink`.
+    """The central dispatcher of batches, by direct function calls. Implements `Sink`.
 
-    One sequencer numbers batches before they fork to the live windows and the journal. Numbers are
-    never reused within an epoch, and the epoch is on disk before the first of them.
+    One sequencer numbers batches before they fork to the live windows and the journal. Numbers are never
+    reused within an epoch, and the epoch is on disk before the first of them.
     """
 
     def __init__(

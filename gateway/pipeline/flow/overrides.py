@@ -42,7 +42,7 @@ class Overrides:
         the resulting changes.
         """
         before, self._set = self._set, {}
-        true, self._true = self._true, {}
+        device_values, self._true = self._true, {}
         changes: list[Change] = []
         for name, override in requested.items():
             device, _, tag = name.partition("/")
@@ -52,12 +52,12 @@ class Overrides:
             layout, column = location
             self._set.setdefault(layout, {})[column] = override
             now = (reading.value, reading.quality)
-            self._true[location] = true.get(location, now)
+            self._true[location] = device_values.get(location, now)
             if now != override:
                 changes.append(Change(layout, column, override))
         for layout, columns in before.items():
             free = columns.keys() - self._set.get(layout, {}).keys()
-            changes += [Change(layout, column, true[layout, column]) for column in sorted(free)]
+            changes += [Change(layout, column, device_values[layout, column]) for column in sorted(free)]
         return [change for change in changes if image.has(change.layout)]
 
     def apply(self, batch: Batch) -> Batch | None:

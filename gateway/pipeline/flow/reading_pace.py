@@ -80,12 +80,12 @@ class ReadingPace:
         spacing_ns = self._spacing_ns
         if not spacing_ns:
             return [self._pause_ns] * scans
-        turn_ns = min(max(self._turn_ns, now_ns), now_ns + SPACED_NS_MAX)
-        self._turn_ns = turn_ns + scans * spacing_ns
+        slot_ns = min(max(self._turn_ns, now_ns), now_ns + SPACED_NS_MAX)
+        self._turn_ns = slot_ns + scans * spacing_ns
         if not self.leaves_room:
-            return [max(self._pause_ns, turn_ns - now_ns)] * scans
-        turns_ns = range(turn_ns - now_ns, self._turn_ns - now_ns, spacing_ns)
-        return [max(self._pause_ns, wait_ns) for wait_ns in turns_ns]
+            return [max(self._pause_ns, slot_ns - now_ns)] * scans
+        slots_ns = range(slot_ns - now_ns, self._turn_ns - now_ns, spacing_ns)
+        return [max(self._pause_ns, wait_ns) for wait_ns in slots_ns]
 
     def _look_busy(self, now_ns: int, *, is_behind: bool) -> None:
         """Measure the event loop load.

@@ -1,4 +1,4 @@
-"""Receipts for no journal record, and for several."""
+"""Receipts for batches that produce no journal record, or several records."""
 
 from __future__ import annotations
 

@@ -113,7 +113,7 @@ class Reporter:
             return self._events(batch)
         latest = self._latest
         if batch.columns is not None:
-            raise LocalProtocolError("a scan must cover its layout; what reads single points reports events")
+            raise LocalProtocolError("a scan must cover its whole layout; report individual points as events")
         if self._pick is not None:
             batch = self._picked(batch)
         if latest is None or self._policy.on is ReportOn.SCAN:

@@ -46,7 +46,7 @@ class ScanSchedule(Generic[Key]):
     def add(self, key: Key, *, group: Hashable, every_ns: int, first_ns: int) -> None:
         """Scan `key` at `first_ns` and every `every_ns` after it."""
         if key in self._entries:
-            raise ValueError(f"{key!r} is scheduled already")
+            raise ValueError(f"{key!r} is already scheduled")
         entry = Entry(key=key, group=group, every_ns=every_ns, first_ns=first_ns)
         self._entries[key] = entry
         self._push(entry)

@@ -108,7 +108,7 @@ class SourceTimes:
                 yield Count(tag=device, of=_OUTAGE, value=time_ns)
 
     def restore(self, counts: Iterable[Count]) -> None:
-        """Take the `outages` of the previous run from the saved counts."""
+        """Restore the `outages` of the previous run from the saved counts."""
         self._lost_ns.update({count.tag: int(count.value) for count in counts if count.of == _OUTAGE})
 
     def report_clock(self, device: str, device_ns: int) -> None:

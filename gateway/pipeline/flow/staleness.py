@@ -1,4 +1,6 @@
-"""Finds polled values that are no longer read, so that receivers learn of it as the console does."""
+"""Detects polled values that are no longer being read, so that receivers see them as stale, as the console
+does.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,10 @@ _STALE: Final = q.UNCERTAIN | q.STALE
 
 
 class Staleness:
-    """The age limits of the polled layouts. Nothing is done for a scan that arrives."""
+    """The age limits of the polled layouts.
+
+    They are checked periodically, so an arriving scan costs nothing extra.
+    """
 
     def __init__(self, limits_ns: Mapping[Layout, int]) -> None:
         """Initialise with the age at which each layout becomes stale, which is at least `STALE_GRACE_NS`."""

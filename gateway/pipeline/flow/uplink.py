@@ -37,7 +37,7 @@ CONTRACT: Final = 1
 IN_FLIGHT: Final = Bound(
     noun="uplink_in_flight",
     unit="messages",
-    what="messages that are sent and not acknowledged",
+    what="messages that have been sent but not yet acknowledged",
     beyond="further ones wait",
     lost="",
     labels=("uplink",),
@@ -137,7 +137,7 @@ class UplinkCommands(Protocol):
     """The command service, for commands in messages."""
 
     def filters(self, uplink: str) -> Sequence[tuple[str, int]]:
-        """Topics to subscribe to, with their QoS."""
+        """Return the topics to subscribe to, with their QoS."""
         ...
 
     def on_message(self, message: CommandMessage) -> None:
@@ -206,18 +206,21 @@ class TakesDocuments(Protocol):
 
 @runtime_checkable
 class Uplink(Protocol):
-    """Sends records to a receiver. What it cannot send waits in the journal and delays no reader."""
+    """Sends records to a receiver.
+
+    Records that it cannot send wait in the journal and do not delay reading.
+    """
 
     def connect(self, feed: UplinkFeed) -> None:
         """Set what is to be sent. Called before `run`, and after each change of the rules."""
         ...
 
     async def run(self) -> None:
-        """Send until cancelled. After an exception, which is logged, only this uplink is started again."""
+        """Send until cancelled. An exception is logged and restarts only this uplink."""
         ...
 
     def wake(self) -> None:
-        """Called whenever there is something new to send: must be quick."""
+        """Signal that there is something new to send. Must return quickly."""
         ...
 
     @property

@@ -167,12 +167,12 @@ class VirtualTags:
 
         Call it after `adopt`.
         """
-        moment = UpdateContext(received_ns, monotonic_ns)
+        context = UpdateContext(received_ns, monotonic_ns)
         for tag in self._tags:
             if tag.is_new and tag.is_fixed:
-                self._renew((tag,), set(), moment)
+                self._renew((tag,), set(), context)
         for block in self._blocks:
-            if not block.is_known and (batch := self._batch(block, set(), moment)) is not None:
+            if not block.is_known and (batch := self._batch(block, set(), context)) is not None:
                 yield batch
 
     def force(self, values: Mapping[str, tuple[Value, Quality]]) -> None:
@@ -197,23 +197,23 @@ class VirtualTags:
         """Yield the recalculated tags that depend on overrides which `force` has changed."""
         overridden, self._set_anew = self._set_anew, set()
         if overridden:
-            moment = UpdateContext(received_ns, monotonic_ns, Cause.EVENT, Kind.EVENT)
-            yield from self._propagate(set(overridden), moment, unreported=overridden)
+            context = UpdateContext(received_ns, monotonic_ns, Cause.EVENT, Kind.EVENT)
+            yield from self._propagate(set(overridden), context, unreported=overridden)
 
     def _propagate(
-        self, changed: set[int], moment: UpdateContext, *, unreported: Collection[int] = ()
+        self, changed: set[int], context: UpdateContext, *, unreported: Collection[int] = ()
     ) -> Iterator[Batch]:
         """Recalculate the tags that depend on `changed`, and yield all changes as events."""
         for tag in self._tags:
             if not (tag.is_timed or changed.isdisjoint(tag.slots)):
                 if self._has_times:
                     self._date(tag)
-                self._renew((tag,), changed, moment)
+                self._renew((tag,), changed, context)
             elif tag.has_scanned_dt and "prev" in tag.point.names and not changed.isdisjoint(tag.slots):
-                tag.advance(self._values, self._quality, moment)
+                tag.advance(self._values, self._quality, context)
         reported = changed.difference(unreported)
         for block in self._blocks:
-            if (batch := self._batch(block, reported, moment)) is not None:
+            if (batch := self._batch(block, reported, context)) is not None:
                 yield batch
 
     # Batch and timer handlers
@@ -224,13 +224,13 @@ class VirtualTags:
         if steps is None:
             return
         steps.monotonic_ns, steps.is_stale = batch.monotonic_ns, False
-        moment = UpdateContext(batch.received_ns, batch.monotonic_ns, batch.cause, batch.kind)
+        context = UpdateContext(batch.received_ns, batch.monotonic_ns, batch.cause, batch.kind)
         if batch.source_time_ns is not None:
             self._has_times = True
         if batch.columns is None:
             changed = set() if _is_same(steps.latest, batch) else self._take(batch, steps.picks.items())
             steps.latest = batch
-            yield from self._calculate(steps, changed, moment)
+            yield from self._calculate(steps, changed, context)
             return
         steps.latest = None
         rows: list[tuple[int, int]] = []
@@ -240,23 +240,23 @@ class VirtualTags:
             if slot is None:
                 continue
             if slot in seen:  # a second event of the same point: evaluate the first so that it is not skipped
-                yield from self._calculate(steps, self._take(batch, rows), moment)
+                yield from self._calculate(steps, self._take(batch, rows), context)
                 rows, seen = [], set()
             rows.append((row, slot))
             seen.add(slot)
         if rows:
-            yield from self._calculate(steps, self._take(batch, rows), moment)
+            yield from self._calculate(steps, self._take(batch, rows), context)
 
     def due(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
         """Yield the results of due scan classes and of tags whose inputs became stale.
 
         Call it at `deadline_ns`.
         """
-        moment = UpdateContext(received_ns, monotonic_ns)
+        context = UpdateContext(received_ns, monotonic_ns)
         for name, due_ns in self._due_ns.items():
             if due_ns <= monotonic_ns:
                 self._due_ns[name] = _next_ns(monotonic_ns, self.plan.every_ns[name])
-                yield from self._calculate(self._steps[name], set(), moment)
+                yield from self._calculate(self._steps[name], set(), context)
         if monotonic_ns >= self._look_ns:
             self._look_ns = monotonic_ns + LOOK_EVERY_NS
             for layout in self.plan.read:
@@ -265,7 +265,7 @@ class VirtualTags:
                     continue
                 if monotonic_ns - steps.monotonic_ns > stale_after_ns(every_ns):
                     steps.is_stale, steps.latest = True, None
-                    yield from self._calculate(steps, self._age(steps.picks.values()), moment)
+                    yield from self._calculate(steps, self._age(steps.picks.values()), context)
             yield from self._repeat_held(received_ns, monotonic_ns)
 
     def _repeat_held(self, received_ns: int, monotonic_ns: int) -> Iterator[Batch]:
@@ -282,8 +282,8 @@ class VirtualTags:
                 self._source_ns[tag.place], self._time_quality[tag.place] = None, 0
                 self._our_time_ns[tag.place] = received_ns
         if changed:
-            moment = UpdateContext(received_ns, monotonic_ns, Cause.EVENT, Kind.EVENT)
-            yield from self._propagate(changed, moment)
+            context = UpdateContext(received_ns, monotonic_ns, Cause.EVENT, Kind.EVENT)
+            yield from self._propagate(changed, context)
 
     def deadline_ns(self) -> int:
         """Return the monotonic time at which `due` must next be called."""
@@ -321,37 +321,37 @@ class VirtualTags:
             self._quality[slot] = worst(self._quality[slot], _STALE)
         return fresh
 
-    def _calculate(self, steps: Steps, changed: set[int], moment: UpdateContext) -> Iterator[Batch]:
+    def _calculate(self, steps: Steps, changed: set[int], context: UpdateContext) -> Iterator[Batch]:
         tags = steps.tags
         if steps.quick is not None and self._calculate_together(steps.quick, changed):
             tags = steps.rest
         if self._has_times:
             for tag in steps.tags:
                 self._date(tag)
-        self._renew(tags, changed, moment)
+        self._renew(tags, changed, context)
         for tag in steps.waiting:
             if not changed.isdisjoint(tag.slots):
-                tag.advance(self._values, self._quality, moment)
+                tag.advance(self._values, self._quality, context)
         if self._has_times:
             for tag in steps.tags:
                 is_ours = self._source_ns[tag.place] is None and not self._quality[tag.place] & BAD
-                self._our_time_ns[tag.place] = moment.received_ns if is_ours else 0
+                self._our_time_ns[tag.place] = context.received_ns if is_ours else 0
         for block in steps.blocks:
-            batch = self._batch(block, changed, moment)
+            batch = self._batch(block, changed, context)
             if batch is not None:
                 yield batch
 
-    def _renew(self, tags: Iterable[CalculatedTag], changed: set[int], moment: UpdateContext) -> None:
+    def _renew(self, tags: Iterable[CalculatedTag], changed: set[int], context: UpdateContext) -> None:
         """Recalculate the tags that may have changed, and add those that did to `changed`."""
         values, qualities = self._values, self._quality
         for tag in tags:
             # A detector must not count an unchanged value again because another point had an event.
             is_settled = tag.is_fixed or (
-                tag.detector is not None and tag.detector.is_held and moment.is_held
+                tag.detector is not None and tag.detector.is_held and context.is_held
             )
             if is_settled and not tag.is_new and changed.isdisjoint(tag.slots):
                 continue
-            value, quality = self._result(tag, moment)
+            value, quality = self._result(tag, context)
             tag.is_new = False
             if tag.place in self._forced:
                 self._store(tag, value, quality, changed)
@@ -408,7 +408,7 @@ class VirtualTags:
             time_quality = worst(time_quality, self._time_quality[slot])
         self._time_quality[tag.place] = time_quality
 
-    def _result(self, tag: CalculatedTag, moment: UpdateContext) -> tuple[Value, Quality]:
+    def _result(self, tag: CalculatedTag, context: UpdateContext) -> tuple[Value, Quality]:
         values, qualities = self._values, self._quality
         if tag.point.redundant is not None:
             result, quality = tag.point.redundant.result(
@@ -420,14 +420,14 @@ class VirtualTags:
             if qualities[slot]:
                 quality = worst(quality, qualities[slot])
         if quality & BAD:
-            tag.interrupt(moment)
+            tag.interrupt(context)
             return None, quality
         used = tuple([values[slot] for slot in tag.slots])
         if tag.is_fixed:
             return tag.point.shown.judged(used, quality)
         if tag.detector is not None:
-            return self._detected(tag, tag.detector, used, quality, moment)
-        return self._with_memory(tag, used, quality, moment)
+            return self._detected(tag, tag.detector, used, quality, context)
+        return self._with_memory(tag, used, quality, context)
 
     def _detected(
         self,
@@ -435,7 +435,7 @@ class VirtualTags:
         detector: DetectorAtWork,
         used: tuple[Value, ...],
         quality: Quality,
-        moment: UpdateContext,
+        context: UpdateContext,
     ) -> tuple[Value, Quality]:
         """Run a tag's detector. Only good inputs are passed to it, so that it does not learn from others."""
         if quality:
@@ -447,15 +447,15 @@ class VirtualTags:
             detector.interrupt()
             return None, BAD | INVALID
         score, quality = detector.judge(
-            values, moment.received_ns, moment.monotonic_ns, is_held=moment.is_held
+            values, context.received_ns, context.monotonic_ns, is_held=context.is_held
         )
         return (None, quality) if score is None else tag.point.shown.fitted(score, quality)
 
     def _with_memory(
-        self, tag: CalculatedTag, used: tuple[Value, ...], quality: Quality, moment: UpdateContext
+        self, tag: CalculatedTag, used: tuple[Value, ...], quality: Quality, context: UpdateContext
     ) -> tuple[Value, Quality]:
         sample = Sample(
-            used, self._source_ns[tag.place], moment.received_ns, moment.monotonic_ns, moment.is_held
+            used, self._source_ns[tag.place], context.received_ns, context.monotonic_ns, context.is_held
         )
         if tag.memory is None:
             tag.memory = Memory(tag.point, start_of(tag.point, self._counts), sample)
@@ -463,10 +463,10 @@ class VirtualTags:
                 return None, worst(quality, NEVER_READ)
         return tag.memory.update(sample, quality)
 
-    def _batch(self, block: ResultBlock, changed: set[int], moment: UpdateContext) -> Batch | None:
+    def _batch(self, block: ResultBlock, changed: set[int], context: UpdateContext) -> Batch | None:
         slots: Sequence[int] = block.places
         columns = None
-        if moment.kind is Kind.EVENT:
+        if context.kind is Kind.EVENT:
             columns = tuple([column for column, slot in enumerate(block.places) if slot in changed])
             if not columns:
                 return None
@@ -490,12 +490,12 @@ class VirtualTags:
         return Batch(
             layout=block.layout,
             values=values,
-            received_ns=moment.received_ns,
-            monotonic_ns=moment.monotonic_ns,
+            received_ns=context.received_ns,
+            monotonic_ns=context.monotonic_ns,
             quality=quality[0] if quality.count(quality[0]) == len(quality) else quality,
             columns=columns,
-            kind=moment.kind,
-            cause=moment.cause,
+            kind=context.kind,
+            cause=context.cause,
             source_time_ns=times if times is not None and any(times) else None,
             time_quality=doubts,
         )
