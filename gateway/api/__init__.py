@@ -1,4 +1,4 @@
 """The gateway's local interfaces: the HTTP service, the control socket and the management API.
 
-Start with `route`, the declaration that all three serve; `host_routes` lists those of `/v1`.
+Start with `route`, the route declaration that all three use; `host_routes` lists the routes of `/v1`.
 """

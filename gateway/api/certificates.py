@@ -1,9 +1,10 @@
-"""The certificate of a server on this machine: made by itself and renewed in time, or the site's own.
+"""Manages the TLS certificate of a local server: either generated and renewed automatically, or provided by
+the site.
 
-A self-made one is signed by an authority that is made once. Who lets browsers and programs trust it
-is not asked again when the certificate is renewed.
+A generated certificate is signed by a local CA that is created once, so browsers and programs that trust the
+CA keep working after a renewal.
 
-It runs as a program of its own: what it needs would otherwise stay in the server's memory.
+This module runs as a separate process, so that its libraries do not stay in the server's memory.
 """
 
 from __future__ import annotations
@@ -32,39 +33,42 @@ SELF_MADE: Final = "server.pem"
 SELF_MADE_KEY: Final = "server.key"
 OWN: Final = "own.pem"
 OWN_KEY: Final = "own.key"
-LIFE: Final = datetime.timedelta(days=397)  # browsers refuse longer ones
+LIFE: Final = datetime.timedelta(days=397)  # browsers reject longer validity periods
 RENEW_BEFORE: Final = datetime.timedelta(days=60)
 AUTHORITY_LIFE: Final = datetime.timedelta(days=365 * 20)
-_CLOCK_WRONG: Final = datetime.timedelta(days=2)  # a browser's clock, or ours, may be behind
+_CLOCK_WRONG: Final = datetime.timedelta(days=2)  # the browser's clock or ours may be behind
 
 
 class CertificateInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """The one that clients get."""
+    """Information about the certificate that is presented to clients."""
 
     file: str
     key_file: str
     ends_ms: int
     names: tuple[str, ...]
-    is_own: bool  # the site's, and not made here
-    sha256: str  # to be compared with what a client shows
+    is_own: bool  # provided by the site rather than generated here
+    sha256: str  # fingerprint, for comparison with the one that a client displays
 
 
 class CertificateFault(Exception):
-    """What somebody wants to use is no certificate with its key."""
+    """The supplied certificate or private key is invalid."""
 
 
 def prepare(directory: Path, names: Iterable[str]) -> CertificateInfo:
-    """What clients are to get from now on. Makes or renews it where that is needed."""
+    """Return the certificate to present to clients, generating or renewing it if necessary."""
     if (directory / OWN).exists() and (directory / OWN_KEY).exists():
         return _info(directory, OWN, OWN_KEY)
-    wanted = _all_names(names)
-    if not _holds(directory, wanted):
-        _make(directory, wanted)
+    required_names = _all_names(names)
+    if not _holds(directory, required_names):
+        _make(directory, required_names)
     return _info(directory, SELF_MADE, SELF_MADE_KEY)
 
 
 def install(directory: Path, certificate: bytes, key: bytes) -> CertificateInfo:
-    """Use the site's own, in PEM, with those that signed it behind it. Raises `CertificateFault`."""
+    """Install the site's own PEM certificate, followed by its chain, and its key.
+
+    Raises `CertificateFault`.
+    """
     from cryptography import x509
     from cryptography.hazmat.primitives.serialization import (
         Encoding,
@@ -81,55 +85,57 @@ def install(directory: Path, certificate: bytes, key: bytes) -> CertificateInfo:
     try:
         private = load_pem_private_key(key, None)
     except TypeError:
-        raise CertificateFault("the key has a passphrase: save it without one first") from None
+        raise CertificateFault("the key is protected by a passphrase: save it without one first") from None
     except ValueError:
         raise CertificateFault("found no private key, expected one in PEM") from None
     form = Encoding.DER, PublicFormat.SubjectPublicKeyInfo
     if private.public_key().public_bytes(*form) != first.public_key().public_bytes(*form):
-        raise CertificateFault("the key belongs to another certificate")
+        raise CertificateFault("the key does not match the certificate")
     if first.not_valid_after_utc <= datetime.datetime.now(datetime.UTC):
-        raise CertificateFault(f"the certificate ended on {first.not_valid_after_utc:%Y-%m-%d}")
-    plain = private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    _write(directory / OWN_KEY, plain)
+        raise CertificateFault(f"the certificate expired on {first.not_valid_after_utc:%Y-%m-%d}")
+    unencrypted_key = private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    _write(directory / OWN_KEY, unencrypted_key)
     _write(directory / OWN, certificate)
     return _info(directory, OWN, OWN_KEY)
 
 
 def remove_own(directory: Path) -> None:
-    """Back to a self-made one."""
+    """Remove the site's own certificate, so that a generated one is used again."""
     (directory / OWN).unlink(missing_ok=True)
     (directory / OWN_KEY).unlink(missing_ok=True)
 
 
 def _all_names(names: Iterable[str]) -> tuple[str, ...]:
     host = socket.gethostname()
-    found = [host, *([] if "." in host else [f"{host}.local"]), "localhost", "127.0.0.1", "::1"]
-    return tuple(dict.fromkeys([*found, *_own_addresses(), *names]))
+    local_names = [host, *([] if "." in host else [f"{host}.local"]), "localhost", "127.0.0.1", "::1"]
+    return tuple(dict.fromkeys([*local_names, *_own_addresses(), *names]))
 
 
 def _own_addresses(proc: Path = Path("/proc/net")) -> list[str]:
-    """Those of this machine's interfaces, as the kernel lists them."""
+    """Return the IP addresses of this machine's interfaces, except link-local ones."""
     try:
         routes = (proc / "fib_trie").read_text()
     except OSError:
         routes = ""
     try:
-        six = (proc / "if_inet6").read_text()
-    except OSError:  # switched off
-        six = ""
-    found = re.findall(r"\|-- (\S+)\n\s+/32 host LOCAL", routes)
-    found += [str(ipaddress.IPv6Address(int(line.split()[0], 16))) for line in six.splitlines()]
-    return [one for one in dict.fromkeys(found) if not ipaddress.ip_address(one).is_link_local]
+        ipv6_table = (proc / "if_inet6").read_text()
+    except OSError:  # IPv6 is disabled
+        ipv6_table = ""
+    addresses = re.findall(r"\|-- (\S+)\n\s+/32 host LOCAL", routes)
+    addresses += [str(ipaddress.IPv6Address(int(line.split()[0], 16))) for line in ipv6_table.splitlines()]
+    return [
+        address for address in dict.fromkeys(addresses) if not ipaddress.ip_address(address).is_link_local
+    ]
 
 
 def _holds(directory: Path, names: tuple[str, ...]) -> bool:
-    """Whether the self-made one has time left, and all these names."""
+    """Return whether the generated certificate covers all these names and is not due for renewal."""
     try:
         certificate = _read(directory / SELF_MADE)
     except (OSError, ValueError):
         return False
-    left = certificate.not_valid_after_utc - datetime.datetime.now(datetime.UTC)
-    return left > RENEW_BEFORE and set(names) <= set(_names_of(certificate))
+    remaining = certificate.not_valid_after_utc - datetime.datetime.now(datetime.UTC)
+    return remaining > RENEW_BEFORE and set(names) <= set(_names_of(certificate))
 
 
 def _make(directory: Path, names: tuple[str, ...]) -> None:
@@ -163,7 +169,10 @@ def _make(directory: Path, names: tuple[str, ...]) -> None:
 
 
 def _authority(directory: Path) -> tuple[x509.Certificate, EllipticCurvePrivateKey]:
-    """Made once; it can sign for nobody but this server, as nobody else has its key."""
+    """Load the local CA's certificate and key, creating them if necessary.
+
+    The key never leaves this server.
+    """
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -264,26 +273,26 @@ def _pem_of(key: EllipticCurvePrivateKey) -> bytes:
 
 
 def _write(path: Path, data: bytes) -> None:
-    """The old one or the new one, whatever happens; for its owner alone."""
+    """Atomically write a file that only its owner can read."""
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     replace_file(RealFileSystem(), path, data, mode=0o600)
 
 
 def main() -> int:
-    """`prepare DIR NAME…`, `install DIR` with certificate and key on standard input, `remove DIR`."""
-    what, directory, *names = sys.argv[1:]
+    """Run `prepare DIR NAME…`, `install DIR` (certificate and key on standard input) or `remove DIR`."""
+    action, directory, *names = sys.argv[1:]
     try:
-        if what == "install":
+        if action == "install":
             certificate, _, key = sys.stdin.buffer.read().partition(b"\0")
             install(Path(directory), certificate, key)
-        elif what == "remove":
+        elif action == "remove":
             remove_own(Path(directory))
         info = prepare(Path(directory), names)
-    except CertificateFault as fault:
-        sys.stderr.write(str(fault))
+    except CertificateFault as certificate_error:
+        sys.stderr.write(str(certificate_error))
         return 1
     except OSError as error:
-        sys.stderr.write(f"cannot keep a certificate in {directory}: {error.strerror}")
+        sys.stderr.write(f"cannot store a certificate in {directory}: {error.strerror}")
         return 1
     sys.stdout.buffer.write(msgspec.json.encode(info))
     return 0

@@ -1,7 +1,9 @@
-"""`/v1/commands`: programs set tags over HTTP, with the payloads and answers that commands have over MQTT.
+"""`/v1/commands`: lets programs write tags over HTTP, with the same payloads and responses as commands over
+MQTT.
 
-`POST /v1/commands/DEVICE/TAG` sends a command and waits for what becomes of it. `GET /v1/commands?id=ID` says
-it again. Each program has a token: `Authorization: Bearer TOKEN`. Web pages of others are refused.
+`POST /v1/commands/DEVICE/TAG` sends a command and waits for its result. `GET /v1/commands?id=ID` returns the
+result again. Each program has a token: `Authorization: Bearer TOKEN`. Cross-origin browser requests are
+rejected.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ PATH: Final = "/v1/commands"
 BODY_BYTES_MAX: Final = PAYLOAD_BYTES_MAX
 _JSON: Final = "application/json"
 _CODES: Final = {
-    Outcome.ACCEPTED: 202,  # it is not finished
+    Outcome.ACCEPTED: 202,  # still in progress
     Outcome.SENT: 200,
     Outcome.VERIFIED: 200,
     Outcome.REJECTED: 409,
@@ -36,40 +38,42 @@ _CODES: Final = {
 
 
 class CommandSource(Protocol):
-    """Who knows the programs, and has their commands carried out."""
+    """The backend that authenticates programs and executes their commands."""
 
     def has_callers(self) -> bool:
-        """Whether the configuration lets anybody send commands."""
+        """Return whether the configuration allows any program to send commands."""
         ...
 
     def caller_of(self, token: bytes) -> str | None:
-        """The program with this token."""
+        """Return the name of the program that has this token, or None."""
         ...
 
     def forbid(self, target: str, peer: str, *, done: Callable[[], None]) -> None:
-        """Write down that somebody without a valid token wanted to set a tag."""
+        """Audit an attempt to write a tag without a valid token."""
         ...
 
     def execute(
         self, caller: str, target: str, payload: bytes, *, done: Callable[[int | None, CommandResult], None]
     ) -> None:
-        """Have a command carried out. Calls back once: with its result, or after a while with how far it is.
+        """Execute a command.
 
-        The number is the code of the answer where it does not follow from the result.
+        `done` is called once, with the result or, after a timeout, with the progress so far.
+
+        Its first argument is the HTTP status if that does not follow from the result, otherwise None.
         """
         ...
 
     def known(self, caller: str, identity: str) -> CommandResult | None:
-        """What became of a command of this program, by its id; None where nobody remembers it."""
+        """Return the result of one of this program's commands by its ID, or None if it is not cached."""
         ...
 
     def wall_ns(self) -> int:
-        """The time now."""
+        """Return the current wall-clock time in nanoseconds."""
         ...
 
 
 class CommandResource:
-    """The routes of `PATH`. They need no login, because they check the token of a program themselves."""
+    """The routes under `PATH`. They need no login, because they check the program's token themselves."""
 
     def __init__(self, source: CommandSource) -> None:
         self._source: Final = source
@@ -80,28 +84,28 @@ class CommandResource:
             Route, role=ANYBODY, served=Listener.HTTP, allows_head=False, body_bytes_max=BODY_BYTES_MAX
         )
         return (
-            route(method="GET", path="/commands", handle=self._show, summary="The result of a command."),
-            route(method="GET", path="/commands/", handle=self._show, summary="The same."),
-            route(method="POST", path="/commands/{target*}", handle=self._execute, summary="Set a tag."),
+            route(method="GET", path="/commands", handle=self._show, summary="Get the result of a command."),
+            route(method="GET", path="/commands/", handle=self._show, summary="Get the result of a command."),
+            route(method="POST", path="/commands/{target*}", handle=self._execute, summary="Write a tag."),
             Fallback(PATH, self._explain),
         )
 
     def _explain(self, request: Request) -> Refused:
         if request.listener is Listener.SOCKET:
             return not_served(request)
-        where = f"{PATH}/DEVICE/TAG sets a tag with POST, {PATH}?id=ID shows a command with GET"
+        usage = f"POST {PATH}/DEVICE/TAG writes a tag, GET {PATH}?id=ID returns a command's result"
         method = "POST" if request.path.removeprefix(PATH).removeprefix("/") else "GET"
-        return self._objection(request) or not_allowed(f"found {request.method}: {where}", method)
+        return self._objection(request) or not_allowed(f"found {request.method}: {usage}", method)
 
     def _objection(self, request: Request) -> Refused | None:
         if not self._source.has_callers():
-            expected = "`http: commands` in the configuration names the programs that may send them"
-            return Refused(404, f"no commands are taken over HTTP: {expected}")
+            expected = "`http: commands` in the configuration lists the programs that may send them"
+            return Refused(404, f"commands over HTTP are not enabled: {expected}")
         return _objection_to_page(request.headers)
 
     def _show(self, request: Request) -> Answer:
-        if objection := self._objection(request):
-            raise objection
+        if rejection := self._objection(request):
+            raise rejection
         caller = self._source.caller_of(_token(request.headers))
         if caller is None:
             raise _unauthorized()
@@ -110,22 +114,22 @@ class CommandResource:
             raise Refused(400, f"expected the id of a command: {PATH}?id=ID")
         result = self._source.known(caller, fields["id"][0])
         if result is None:
-            raise Refused(404, f"no command of {caller} with this id is remembered")
+            raise Refused(404, f"no stored command of {caller} has this id")
         return Answer(200, build_reply(result, now_ns=self._source.wall_ns()))
 
     def _execute(self, request: Request) -> asyncio.Future[Answer]:
         target = request.variables["target"]
         if not target:
             raise self._explain(request)
-        if objection := self._objection(request) or _objection_to_type(request.headers):
-            raise objection
+        if rejection := self._objection(request) or _objection_to_type(request.headers):
+            raise rejection
         future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
         caller = self._source.caller_of(_token(request.headers))
         if caller is None:
             self._source.forbid(target, request.caller.peer, done=lambda: settle(future, _unauthorized()))
             return future
         if request.query:
-            raise Refused(400, "found parameters in the address, expected the command in the body")
+            raise Refused(400, "found query parameters, expected the command in the body")
 
         def done(code: int | None, result: CommandResult) -> None:
             body = build_reply(result, now_ns=self._source.wall_ns())
@@ -138,14 +142,17 @@ class CommandResource:
 def _unauthorized() -> Refused:
     return Refused(
         401,
-        "expected the header `Authorization: Bearer TOKEN`, with the token of a program that"
-        " `http: commands` names",
+        "expected the header `Authorization: Bearer TOKEN`, with the token of a program listed in `http: "
+        "commands`",
         headers=(("WWW-Authenticate", 'Bearer realm="edge-gateway"'),),
     )
 
 
 def _objection_to_page(fields: Mapping[str, str]) -> Refused | None:
-    """A browser says which page a request comes from: only one of this address may send commands."""
+    """Return an error for a cross-origin browser request, or None.
+
+    Only same-origin pages may send commands.
+    """
     origin, site = fields.get("origin"), fields.get("sec-fetch-site", "none")
     is_foreign = site not in {"none", "same-origin"}
     if origin is not None:
@@ -155,16 +162,19 @@ def _objection_to_page(fields: Mapping[str, str]) -> Refused | None:
             )
         except ValueError:
             is_foreign = True
-    return Refused(403, "web pages of another address may not send commands") if is_foreign else None
+    return Refused(403, "cross-origin web pages may not send commands") if is_foreign else None
 
 
 def _objection_to_type(fields: Mapping[str, str]) -> Refused | None:
-    """Forms of web pages cannot send JSON by this name."""
-    found = fields.get("content-type", "")
-    if found.partition(";")[0].strip().lower() == _JSON:
+    """Return an error unless the content type is JSON, which HTML forms cannot send."""
+    content_type = fields.get("content-type", "")
+    if content_type.partition(";")[0].strip().lower() == _JSON:
         return None
     return Refused(
-        415, f"found Content-Type {found!r}, expected {_JSON}" if found else f"expected Content-Type: {_JSON}"
+        415,
+        f"found Content-Type {content_type!r}, expected {_JSON}"
+        if content_type
+        else f"expected Content-Type: {_JSON}",
     )
 
 

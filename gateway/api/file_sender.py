@@ -1,4 +1,4 @@
-"""Sends an open file as the body of an answer, as fast as the peer takes it."""
+"""Streams an open file as a response body, at the rate at which the peer accepts it."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ PIECE_BYTES: Final = 1 << 18
 
 
 class Ended(Protocol):
-    """Called once."""
+    """Callback that is called once when the transfer ends."""
 
     def __call__(self, *, is_whole: bool) -> None:
-        """Whether all of it was sent."""
+        """Handle the end of the transfer. `is_whole` is true if the entire file was sent."""
         ...
 
 
 class FileSender:
-    """`go_on` whenever the peer takes more."""
+    """Sends a file in chunks. Call `go_on` whenever the peer can accept more data."""
 
     def __init__(
         self, file: FileBody, worker: Worker, *, piece: Callable[[bytes], bool], ended: Ended
     ) -> None:
-        """`piece(data)`: send it; whether the next one may follow at once."""
+        """`piece(data)` sends a chunk and returns whether the next one may follow immediately."""
         self._file: Final = file
         self._worker: Final = worker
         self._piece: Final = piece
@@ -36,7 +36,7 @@ class FileSender:
         self._is_over = False
 
     def go_on(self) -> None:
-        """The next piece, unless it comes already."""
+        """Read and send the next chunk, unless a read is already in progress."""
         if self._is_reading or self._is_over:
             return
         if self._offset == self._file.size:
@@ -49,7 +49,7 @@ class FileSender:
         )
 
     def end(self) -> None:
-        """The peer is gone."""
+        """Abort the transfer because the peer has disconnected."""
         self._is_over = True
         if not self._is_reading:
             self._file.close()

@@ -1,4 +1,4 @@
-"""Building blocks for the handlers of routes."""
+"""Building blocks for route handlers."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from gateway.api.request import Answer, Listener, Refused, Request, answer
 from gateway.api.route_table import V1
 from gateway.config.features import features
 
-SOCKET_ONLY: Final = "who changes things comes by the socket `control` in the state directory"
+SOCKET_ONLY: Final = "changes are only accepted through the socket `control` in the state directory"
 _ALWAYS_THERE: Final = ("/healthz", "/livez", "/metrics", "/v1/points", "/v1/status", "/v1/history")
 
 
 @contextlib.contextmanager
 def bad_request() -> Iterator[None]:
-    """Turn a `ValueError` into a refusal with status 400."""
+    """Convert a `ValueError` into an error response with status 400."""
     try:
         yield
     except ValueError as error:
@@ -25,7 +25,10 @@ def bad_request() -> Iterator[None]:
 
 
 def called_back(start: Callable[..., object]) -> asyncio.Future[Answer]:
-    """Call `start(done=, refused=)`. It reports a struct to `done`, or a status and a reason to `refused`."""
+    """Call `start(done=, refused=)` and return a future for the response.
+
+    `start` passes a struct to `done`, or a status and a reason to `refused`.
+    """
     future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
     start(
         done=lambda result: settle(future, answer(result)),
@@ -35,7 +38,7 @@ def called_back(start: Callable[..., object]) -> asyncio.Future[Answer]:
 
 
 def settle(future: asyncio.Future[Answer], outcome: Answer | BaseException) -> None:
-    """Complete the future, unless it was cancelled because the client has left."""
+    """Complete the future, unless it was cancelled because the client disconnected."""
     if future.done():
         return
     if isinstance(outcome, Answer):
@@ -45,12 +48,13 @@ def settle(future: asyncio.Future[Answer], outcome: Answer | BaseException) -> N
 
 
 def not_served(request: Request) -> Refused:
-    """Return the error for an unknown path of `/v1`, also for one of a service that the site does not have.
+    """Return the error for an unknown `/v1` path, including paths of services that the site does not
+    configure.
 
-    The command line recognizes it by the status 405, or by its first words.
+    The command line recognises it by the status 405, or by its first words.
     """
     if request.method not in {"GET", "HEAD"}:
-        return not_allowed(f"{request.method} is not served here, expected GET", "GET, HEAD")
+        return not_allowed(f"{request.method} is not allowed here, expected GET", "GET, HEAD")
     path = request.path if request.listener in Listener.V1 else V1 + request.path
     unconditional = [
         prefix
@@ -59,17 +63,19 @@ def not_served(request: Request) -> Refused:
         for prefix in feature.declared.routes
         if prefix.startswith(V1)
     ]
-    known = ", ".join((*_ALWAYS_THERE, *unconditional, "/v1/links/NAME/frames"))
-    return Refused(404, f"nothing at {path}; there are {known}")
+    known_paths = ", ".join((*_ALWAYS_THERE, *unconditional, "/v1/links/NAME/frames"))
+    return Refused(404, f"nothing at {path}; available paths: {known_paths}")
 
 
 def not_allowed(reason: str, allowed: str) -> Refused:
-    """Return a refusal with status 405. `allowed` is the value of its `Allow` header."""
+    """Return an error with status 405. `allowed` is the value of its `Allow` header."""
     return Refused(405, reason, headers=(("Allow", allowed),))
 
 
 def explain_list(request: Request, path: str) -> Refused:
-    """Return the fallback's error for a `path` with GET for everybody and PUT on the control socket."""
+    """Return the fallback error for a `path` that allows GET on all listeners and PUT only on the control
+    socket.
+    """
     if request.path != path:
         return Refused(404, f"nothing at {request.path}, expected {path}")
     if request.method != "PUT":

@@ -1,4 +1,4 @@
-"""The routes of the gateway itself that `/v1` serves. `/api/v1` serves some of the same declarations."""
+"""The gateway's built-in routes under `/v1`. `/api/v1` serves some of the same declarations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whether a host is this machine, as addresses and requests name it."""
+"""Checks whether an address or a Host header refers to this machine."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import ipaddress
 
 
 def is_loopback(host: str) -> bool:
-    """Whether an address, or localhost, is only this machine."""
+    """Return whether a host is a loopback address or `localhost`."""
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
@@ -14,7 +14,9 @@ def is_loopback(host: str) -> bool:
 
 
 def is_local_name(host: str) -> bool:
-    """Whether a Host field names this machine: localhost, or any IP address (which cannot be rebound)."""
+    """Return whether a Host header is `localhost` or any IP address, neither of which allows
+    DNS rebinding.
+    """
     name = host.rsplit(":", 1)[0] if not host.endswith("]") and host.count(":") != 0 else host
     name = name.removeprefix("[").removesuffix("]")
     if name.lower() == "localhost":

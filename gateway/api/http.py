@@ -19,23 +19,26 @@ from gateway.core.components import ListenerLoad
 
 _log = logging.getLogger("gateway.api")
 
-CLOSE_TIMEOUT_S: Final = 0.5  # at the end, for answers that are on their way
+CLOSE_TIMEOUT_S: Final = 0.5  # time allowed at shutdown for responses in flight
 CONNECTIONS: Final = Bound(
     noun="http_open",
     unit="connections",
     what="open connections of the HTTP service",
-    beyond="an idle one is closed; if none is idle, further ones get 503",
+    beyond="an idle connection is closed; if none is idle, new connections get 503",
     lost="refused",
 )
 
 
 class HttpServer:
-    """Listens on one address. `start` binds, `close` ends every connection."""
+    """The HTTP server on one address. `start` binds it, and `close` closes every connection."""
 
     def __init__(
         self, router: V1Router, worker: Worker, *, host: str, port: int, control: Path | None = None
     ) -> None:
-        """`worker` reads files for responses, and closes with the server. `control`: the control socket."""
+        """`worker` reads files for responses and is closed with the server.
+
+        `control` is the path of the control socket.
+        """
         self._router: Final = router
         self._worker: Final = worker
         self._host: Final = host
@@ -45,23 +48,23 @@ class HttpServer:
         self._server: asyncio.Server | None = None
         self._connections: Final[set[HttpConnection]] = set()
         self._table: Final = _table_of(self._connections)
-        # Apart, so that nobody on the network takes their places.
+        # Counted separately, so that network clients cannot use up the control socket's connection slots.
         self._control_connections: Final[set[HttpConnection]] = set()
         self._control_table: Final = _table_of(self._control_connections)
 
     @property
     def refused_total(self) -> int:
-        """The connections that got 503 because all others were busy."""
+        """The number of connections that got 503 because all others were busy."""
         return self._table.refused + self._control_table.refused
 
     def load(self) -> ListenerLoad:
-        """Return how full the fuller of the TCP listener and the control socket is, for the health model."""
+        """Return the load of the busier of the TCP listener and the control socket, for the health model."""
         tables = (self._table, self._control_table)
         turned_away = sum(table.refused + table.evicted for table in tables)
         return ListenerLoad(connections=max(map(len, tables)), limit=CONNECTIONS_MAX, turned_away=turned_away)
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the usage and limits of the connections and the worker queue."""
         return (
             CONNECTIONS.at(min(len(self._table), CONNECTIONS_MAX), CONNECTIONS_MAX, self.refused_total),
             self._worker.level(CONNECTIONS_MAX),
@@ -69,14 +72,14 @@ class HttpServer:
 
     @property
     def address(self) -> tuple[str, int]:
-        """Where it listens; the port is the one the kernel gave when 0 was asked for."""
+        """The listen address. If port 0 was requested, the port is the one that the kernel assigned."""
         if self._server is None:
             raise RuntimeError("the HTTP service is not started")
         host, port = self._server.sockets[0].getsockname()[:2]
         return host, port
 
     async def start(self) -> None:
-        """Bind and listen; raises OSError when the address is taken."""
+        """Bind and listen. Raises `OSError` if the address is in use."""
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(self._accept, self._host, self._port, backlog=CONNECTIONS_MAX)
         _log.info("HTTP service listens", extra={"address": "{}:{}".format(*self.address)})
@@ -84,12 +87,19 @@ class HttpServer:
             accept = partial(self._accept, is_control=True)
             try:
                 self._control = await open_control_socket(accept, self._control_path, backlog=CONNECTIONS_MAX)
-            except OSError as error:  # such as a file system without sockets: no reason not to run
+            # for example a file system without socket support; the gateway can still run
+            except OSError as error:
                 reason = {"socket": str(self._control_path), "reason": str(error)}
-                _log.error("nobody can substitute, block, inhibit or release a tag", extra=reason)
+                _log.error(
+                    "cannot open the control socket: tags cannot be substituted, blocked, inhibited or "
+                    "released",
+                    extra=reason,
+                )
 
     async def close(self) -> None:
-        """Stop listening and end what is open; answers already written are sent where they are taken soon."""
+        """Stop listening and close all connections, allowing a short time to flush responses that are already
+        written.
+        """
         if self._server is None:
             return
         self._server.close()
@@ -100,7 +110,7 @@ class HttpServer:
             connection.close()
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
-                await self._server.wait_closed()  # from Python 3.12 on also for connections
+                await self._server.wait_closed()  # since Python 3.12, this also waits for the connections
         except TimeoutError:
             for connection in (*self._connections, *self._control_connections):
                 connection.abort()

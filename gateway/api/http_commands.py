@@ -1,4 +1,4 @@
-"""Commands that programs send over HTTP, carried out by the command service."""
+"""Passes commands that programs send over HTTP to the command service."""
 
 from __future__ import annotations
 
@@ -13,22 +13,26 @@ from gateway.core.tasks import Launch
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.translate.command import ParsedCommand, Refusal
 
-WAIT_S: Final = 30.0  # for a command to end: after it the answer says how far it is
+# time to wait for a command's result; after it, the response reports the progress so far
+WAIT_S: Final = 30.0
 # Limit (Commands): HTTP requests that wait for the result of their command.
 # Beyond: The response is sent as soon as the command is accepted.
-WAITING_MAX: Final = 8  # further ones are answered once accepted: others need connections too
-UNFINISHED: Final = 202  # the answer's code where the command goes on
+# further requests get a response as soon as they are accepted, to keep connections available
+WAITING_MAX: Final = 8
+UNFINISHED: Final = 202  # HTTP status for a command that is still in progress
 MINUTE_NS: Final = 60_000_000_000
 # Limit (Commands): Audit entries in a minute for HTTP commands without a valid token.
 # Beyond: Further attempts are only counted.
-FORBIDDEN_WRITTEN_MAX: Final = 30  # to the audit in a minute, to spare the disk; others are counted
-TARGET_CHARACTERS_MAX: Final = 256  # in the audit, of what somebody without a token asks for
-_LIVE: Final = Arrival(expiry_ns=0)  # its sender waits for the answer: it is as old as its request
-_LIVE_POLICY: Final = Policy(age_proof=AgeProof.LIVE_DELIVERY)  # where the command does not say its time
+FORBIDDEN_WRITTEN_MAX: Final = 30  # audit records per minute, to limit disk writes; the rest are only counted
+# maximum length of the target that is audited for a request without a valid token
+TARGET_CHARACTERS_MAX: Final = 256
+# the sender waits for the response, so the command is as old as its request
+_LIVE: Final = Arrival(expiry_ns=0)
+_LIVE_POLICY: Final = Policy(age_proof=AgeProof.LIVE_DELIVERY)  # used if the command has no issue time
 
 
 class HttpCommands:
-    """Implements `CommandSource`."""
+    """The `CommandSource` implementation, backed by the `CommandDispatcher`."""
 
     def __init__(
         self,
@@ -42,23 +46,23 @@ class HttpCommands:
         self._monotonic_ns: Final = clock.monotonic_ns
         self._waiting = 0
         self._forbidden_since_ns = 0
-        self._forbidden = 0  # since then
+        self._forbidden = 0  # unauthorised attempts since `_forbidden_since_ns`
         self.wall_ns: Final = clock.wall_ns
 
     def has_callers(self) -> bool:
-        """As `CommandSource.has_callers`."""
+        """Return whether the configuration allows any program to send commands."""
         return bool(self._commands.callers)
 
     def caller_of(self, token: bytes) -> str | None:
-        """As `CommandSource.caller_of`."""
+        """Return the name of the program that has this token, or None."""
         return self._commands.callers.with_token(token)
 
     def known(self, caller: str, identity: str) -> CommandResult | None:
-        """As `CommandSource.known`."""
+        """Return the cached result of one of this program's commands, or None."""
         return self._commands.known(identity, issuer=_issuer(caller))
 
     def forbid(self, target: str, peer: str, *, done: Callable[[], None]) -> None:
-        """As `CommandSource.forbid`."""
+        """Audit an attempt without a valid token, subject to a rate limit, then call `done`."""
 
         now_ns = self._monotonic_ns()
         if now_ns - self._forbidden_since_ns > MINUTE_NS:
@@ -69,47 +73,49 @@ class HttpCommands:
             done()
             return
 
-        async def write_down() -> None:
-            said = Refusal(reason=f"no valid token, from {peer}", target=target[:TARGET_CHARACTERS_MAX])
+        async def audit() -> None:
+            rejection = Refusal(reason=f"no valid token, from {peer}", target=target[:TARGET_CHARACTERS_MAX])
             try:
-                await self._commands.refuse(said, issuer="http")
+                await self._commands.refuse(rejection, issuer="http")
             finally:
                 done()
 
-        self._launch("command", write_down())
+        self._launch("command", audit())
 
     def execute(
         self, caller: str, target: str, payload: bytes, *, done: Callable[[int | None, CommandResult], None]
     ) -> None:
-        """As `CommandSource.execute`."""
-        said, code = self._commands.callers.understood(caller, target, payload)
+        """Parse and execute a command, then call `done` once. See `CommandSource.execute`."""
+        command, code = self._commands.callers.understood(caller, target, payload)
 
-        def give(late_code: int | None, result: CommandResult) -> None:
+        def respond(late_code: int | None, result: CommandResult) -> None:
             self._waiting -= 1
             done(late_code or code, result)
 
-        answer = _Answer(give, patience_s=WAIT_S if self._waiting < WAITING_MAX else 0.0)
+        response = _Answer(respond, patience_s=WAIT_S if self._waiting < WAITING_MAX else 0.0)
         self._waiting += 1
-        self._launch("command", begun(self._execute(said, _issuer(caller), answer)))
+        self._launch("command", begun(self._execute(command, _issuer(caller), response)))
 
-    async def _execute(self, said: ParsedCommand | Refusal, issuer: str, answer: _Answer) -> None:
+    async def _execute(self, command: ParsedCommand | Refusal, issuer: str, response: _Answer) -> None:
         try:
             result = await self._commands.execute(
-                said,
+                command,
                 issuer=issuer,
                 arrival=_LIVE,
-                policy=_LIVE_POLICY if isinstance(said, Refusal) or said.issued_ns is None else Policy(),
-                on_progress=answer.progress,
+                policy=_LIVE_POLICY
+                if isinstance(command, Refusal) or command.issued_ns is None
+                else Policy(),
+                on_progress=response.progress,
             )
         except BaseException:
-            reason = "was interrupted, it may have been carried out; the log of the gateway has the details"
-            answer.give(CommandResult(id=said.id or "", outcome=Outcome.UNKNOWN, reason=reason))
+            reason = "was interrupted and may have been executed; see the gateway log for details"
+            response.give(CommandResult(id=command.id or "", outcome=Outcome.UNKNOWN, reason=reason))
             raise
-        answer.give(result)
+        response.give(result)
 
 
 class _Answer:
-    """To one request: what became of its command, or how far it is when patience ends."""
+    """The pending response to one request: the command's result, or its progress when the timeout expires."""
 
     def __init__(self, give: Callable[[int | None, CommandResult], None], *, patience_s: float) -> None:
         self._give: Callable[[int | None, CommandResult], None] | None = give
@@ -119,13 +125,13 @@ class _Answer:
         self._timer: Final = None if self._is_late else loop.call_later(patience_s, self._end_patience)
 
     def progress(self, result: CommandResult) -> None:
-        """It is accepted, or sent and now to be verified."""
+        """Record that the command was accepted, or was sent and awaits verification."""
         self._newest = result
         if self._is_late:
             self._end_patience()
 
     def give(self, result: CommandResult, code: int | None = None) -> None:
-        """Answer, unless that is done."""
+        """Send the response, unless it has already been sent."""
         give, self._give = self._give, None
         if self._timer is not None:
             self._timer.cancel()
@@ -134,10 +140,11 @@ class _Answer:
 
     def _end_patience(self) -> None:
         self._is_late = True
-        if self._newest is not None:  # else it is not on disk yet, and nothing can be said
+        # otherwise the command is not on disk yet, and there is nothing to report
+        if self._newest is not None:
             self.give(self._newest, UNFINISHED)
 
 
 def _issuer(caller: str) -> str:
-    """As the audit file has it. An id belongs to its issuer."""
+    """Return the caller's issuer name for the audit log. Command IDs are scoped to their issuer."""
     return f"http:{caller}"

@@ -1,7 +1,7 @@
-"""One connection to the HTTP service: moves bytes, runs the timeouts and enforces the limits.
+"""One connection to the HTTP service: transfers bytes, runs the timeouts and enforces the limits.
 
-It creates no tasks. A request is answered in the callback that completes it or, if its route must wait, in
-the callback that delivers the result.
+It creates no tasks. The response is sent from the callback that completes the request or, if its route must
+wait, from the callback that delivers the result.
 """
 
 from __future__ import annotations
@@ -25,26 +25,29 @@ from gateway.api.v1_router import Pending, V1Router
 from gateway.core.admission import ConnectionTable, Phase
 from gateway.core.role import Role
 
-# Limit (Status API): Connections, and as many again on the control socket.
-# Beyond: An idle one is closed, first one that sent no request. If all are busy, the new one gets 503.
+# Limit (Status API): Connections, with the same number again on the control socket.
+# Beyond: An idle connection is closed, preferably one that sent no request. If all are busy, the new one gets
+# 503.
 CONNECTIONS_MAX: Final = 16
 # Limit (Status API): Request line and header.
 # Beyond: 431.
 HEADER_BYTES_MAX: Final = 8192  # request line and header fields together
-FORM_BYTES_MAX: Final = 4 << 20  # over the socket in the state: a value of 1 MB, escaped
+FORM_BYTES_MAX: Final = 4 << 20  # on the control socket; enough for a URL-encoded value of 1 MB
 # Limit (Status API): Time for a request header.
 # Beyond: 408.
-HEADER_TIMEOUT_S: Final = 5.0  # from a request's first byte to the end of its header, however it trickles
-IDLE_TIMEOUT_S: Final = 30.0  # between requests, and for a peer that does not take its answer
+# from a request's first byte to the end of its header, however slowly it arrives
+HEADER_TIMEOUT_S: Final = 5.0
+IDLE_TIMEOUT_S: Final = 30.0  # between requests, and for a peer that does not read its response
 # A client that has disconnected looks the same as one that has only closed its sending side. After this time
 # without a response, its connection may be evicted for a new one.
 HALF_CLOSED_GRACE_S: Final = 5.0
-WRITE_HIGH_BYTES: Final = 256 * 1024  # above it no further request of this connection is answered
+# above this write buffer size, no further requests of the connection are processed
+WRITE_HIGH_BYTES: Final = 256 * 1024
 _BODY_FIELDS: Final = frozenset({"content-length", "transfer-encoding"})
 
 
 class HttpConnection(asyncio.Protocol):
-    """One client: bytes → requests → answers, in order, one at a time."""
+    """One client connection. Parses requests and responds to them in order, one at a time."""
 
     def __init__(
         self,
@@ -67,14 +70,14 @@ class HttpConnection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._is_in_header = False
         self._is_paused = False
-        self._heard_ns = time.monotonic_ns()  # when it was last accepted, or answered
+        self._heard_ns = time.monotonic_ns()  # time of the accept or of the last response
         self._eof_ns: int | None = None  # when the client closed its sending side
-        self._body = RequestBody()  # over the control socket: more fields, as of a web form
+        self._body = RequestBody()  # on the control socket, the body holds additional form-encoded parameters
         self._pending: Pending | None = None
-        self._upload: Upload | None = None  # of the request whose body comes now
-        self._is_held = False  # reading waits for an upload, or for the next turn of the loop
+        self._upload: Upload | None = None  # the upload whose body is being received
+        self._is_held = False  # reading is paused for an upload, or until the next event loop iteration
         self._sender: FileSender | None = None
-        self._client: tuple[Listener, Caller] | None = None  # from the first request on
+        self._client: tuple[Listener, Caller] | None = None  # set on the first request
 
     # asyncio.Protocol
 
@@ -88,9 +91,11 @@ class HttpConnection(asyncio.Protocol):
         if decision.evicted is not None:
             decision.evicted.close()
         if decision.refusal:
-            self._connections.discard(self)  # it is on its way out and must not hold a place
+            self._connections.discard(self)  # it is closing and must not occupy a slot
             self._give_up(
-                _error(503, f"{CONNECTIONS_MAX} connections are open, try again", ("Retry-After", "1"))
+                _error(
+                    503, f"too many connections (limit {CONNECTIONS_MAX}), retry later", ("Retry-After", "1")
+                )
             )
 
     def data_received(self, data: bytes) -> None:
@@ -99,7 +104,7 @@ class HttpConnection(asyncio.Protocol):
         if self._pending is not None:
             self._http.receive(data)
             if self._http.buffered_bytes > HEADER_BYTES_MAX:
-                self.abort()  # it talks on and on while it waits for an answer
+                self.abort()  # the client keeps sending while it waits for a response
             return
         if not self._is_in_header and self._http.is_between_requests:
             self._is_in_header = True
@@ -110,12 +115,12 @@ class HttpConnection(asyncio.Protocol):
     def eof_received(self) -> bool:
         pending = self._pending
         if pending is not None and not pending.is_brief:
-            return False  # who does not wait for the answer is gone
+            return False  # a client that closes during a slow request has disconnected
         if self._eof_ns is None:
             self._eof_ns = time.monotonic_ns()
         self._http.receive(b"")
         self._work()
-        return self._pending is not None or self._is_held  # half open until it is answered
+        return self._pending is not None or self._is_held  # stay half open until the response is sent
 
     def pause_writing(self) -> None:
         self._is_paused = True
@@ -145,7 +150,7 @@ class HttpConnection(asyncio.Protocol):
 
     @property
     def is_idle(self) -> bool:
-        """Whether no request is being answered or uploaded, and the peer has read the last response."""
+        """Whether no request is being handled or uploaded, and the peer has read the last response."""
         return self._pending is None and self._upload is None and not self._is_paused
 
     def report_phase(self) -> None:
@@ -153,7 +158,7 @@ class HttpConnection(asyncio.Protocol):
         can_evict = self.is_idle or self._is_abandoned()
         self._table.update(self, Phase.IDLE if can_evict else Phase.ANSWERING, self._heard_ns)
 
-    # Inside
+    # Internals
 
     def _is_abandoned(self) -> bool:
         """Return whether a half-closed connection has waited for its route longer than the grace period."""
@@ -162,18 +167,20 @@ class HttpConnection(asyncio.Protocol):
         return time.monotonic_ns() - max(self._eof_ns, self._heard_ns) > HALF_CLOSED_GRACE_S * 1e9
 
     def _cancel_pending(self) -> None:
-        """An eviction must not cancel a write or a command: its client may still be waiting."""
+        """Cancel the pending request, unless this is an eviction: a half-closed client may still be waiting
+        for its write or command.
+        """
         if self._pending is not None and not self._is_abandoned():
             self._pending.give_up()
 
     def close(self) -> None:
-        """Close after what is written has gone out; an answer that is not there yet is given up."""
+        """Close the connection after flushing written data. A pending response is cancelled."""
         self._cancel_pending()
         if self._transport is not None:
             self._transport.close()
 
     def abort(self) -> None:
-        """Close now, whatever was not taken."""
+        """Close the connection immediately, discarding unsent data."""
         if self._transport is not None:
             self._transport.abort()
 
@@ -202,7 +209,7 @@ class HttpConnection(asyncio.Protocol):
             if event is Event.HEAD:
                 request = self._http.request
                 if _header_size(request) > HEADER_BYTES_MAX:  # the session limits only an incomplete head
-                    self._give_up(_error(431, f"header above {HEADER_BYTES_MAX} bytes"))
+                    self._give_up(_error(431, f"the header exceeds {HEADER_BYTES_MAX} bytes"))
                     return
                 if (evicted := self._table.validate(self, time.monotonic_ns())) is not None:
                     evicted.close()
@@ -232,7 +239,7 @@ class HttpConnection(asyncio.Protocol):
             self._transport.pause_reading()
 
     def _expect_body(self, head: RequestHead) -> bool:
-        """Prepare for the body. Return False if it is an upload that is refused."""
+        """Prepare to receive the body. Return False if it is an upload that is rejected."""
         limit, is_upload = 0, False
         if head.method != "GET" or not _BODY_FIELDS.isdisjoint(head.headers):
             with contextlib.suppress(ValueError):  # `_reply` reports a bad target
@@ -250,9 +257,9 @@ class HttpConnection(asyncio.Protocol):
         return True
 
     def _request(self, head: RequestHead, body: bytes = b"") -> Request:
-        """Raises `ValueError` for a target that is not a path."""
+        """Build the `Request` for a parsed head. Raises `ValueError` for a target that is not a path."""
         target = head.target
-        if body and self._is_control:  # a web form
+        if body and self._is_control:  # form-encoded parameters
             target, body = target + ("&" if "?" in target else "?") + body.decode("ascii"), b""
         url, headers = urlsplit(target), head.headers
         listener, caller = self._client = self._client or self._identify()
@@ -286,8 +293,9 @@ class HttpConnection(asyncio.Protocol):
             return _error(413, self._body.fault)
         host = head.headers.get("host", "")
         if self._is_loopback and host and not is_local_name(host):
-            # A web page whose name was rebound to 127.0.0.1 must not read the plant through a browser.
-            return _error(421, f"host {host!r} is not this service, expected localhost or an IP address")
+            # Prevent DNS rebinding: a web page whose name resolves to 127.0.0.1 must not read plant data
+            # through a browser.
+            return _error(421, f"host {host!r} is not allowed, expected localhost or an IP address")
         try:
             request = self._request(head, body)
         except ValueError:
@@ -295,7 +303,10 @@ class HttpConnection(asyncio.Protocol):
         return self._router.answer(request)
 
     def _wait(self, pending: Pending) -> None:
-        """No more is read of this connection until it is answered; whoever answers keeps the time."""
+        """Suspend request processing until the response is ready.
+
+        The route's handler is responsible for timeouts.
+        """
         self._pending = pending
         if self._timer is not None:
             self._timer.cancel()
@@ -313,7 +324,7 @@ class HttpConnection(asyncio.Protocol):
         if self._sender is None:
             self._end_answer()
         else:
-            self._pending = Pending(is_brief=True)  # until the file has gone
+            self._pending = Pending(is_brief=True)  # until the file has been sent
             self._sender.go_on()
 
     def _end_answer(self) -> None:
@@ -321,7 +332,7 @@ class HttpConnection(asyncio.Protocol):
             self.close()
             return
         self._heard_ns = time.monotonic_ns()
-        # What follows in the buffer is the next request's beginning: its time runs from here.
+        # Any buffered data is the start of the next request, whose header timeout starts now.
         self._is_in_header = self._http.buffered_bytes > 0
         self._arm(HEADER_TIMEOUT_S if self._is_in_header else IDLE_TIMEOUT_S)
 
@@ -349,7 +360,7 @@ class HttpConnection(asyncio.Protocol):
             self._transport.write(data)
 
     def _send_piece(self, data: bytes) -> bool:
-        """Whether the next one may follow."""
+        """Send a chunk of a file, and return whether the next one may follow immediately."""
         if self._transport is not None:
             self._arm(IDLE_TIMEOUT_S)
             self._transport.write(self._http.send_body(data))
@@ -367,7 +378,9 @@ class HttpConnection(asyncio.Protocol):
         self._work()
 
     def _give_up(self, response: Answer) -> None:
-        """Say why, and close: what follows on this connection cannot be trusted."""
+        """Send an error response and close the connection, because any further data on it
+        cannot be trusted.
+        """
         if self._http.can_respond:
             self._send(response, is_last=True)
         self.close()
@@ -381,7 +394,9 @@ class HttpConnection(asyncio.Protocol):
         if self._transport is None:
             return
         if self._is_in_header and not self._is_paused:
-            self._give_up(_error(408, f"the request was not complete within {HEADER_TIMEOUT_S:g} s"))
+            self._give_up(
+                _error(408, f"the request was not received completely within {HEADER_TIMEOUT_S:g} s")
+            )
         else:
             self._transport.abort()
 

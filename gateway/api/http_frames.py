@@ -1,7 +1,8 @@
 """`/links/NAME/frames`: the traffic of one link, recorded on request.
 
-`PUT …?for=60s` records frames for that long (10 minutes at most, 0s ends it), `GET …?since=N` reads them. It
-is not served to other machines without a login: it costs time, and shows what is sent to devices.
+`PUT …?for=60s` records frames for that long (at most 10 minutes; 0s stops it), and `GET …?since=N` reads
+them. It is not served to other machines without a login, because it costs CPU time and reveals what is sent
+to devices.
 """
 
 from __future__ import annotations
@@ -25,24 +26,24 @@ _SERVED: Final = Listener.API | Listener.SOCKET | Listener.LOOPBACK
 
 
 class FramesQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Which frames."""
+    """Query parameters for reading recorded frames."""
 
-    since: int = 0  # those with a higher number
+    since: int = 0  # return only frames with a higher number
 
 
 class WatchQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """For how long somebody looks."""
+    """Query parameters for recording frames."""
 
-    duration: str = msgspec.field(default="60s", name="for")  # 0s: not any more
+    duration: str = msgspec.field(default="60s", name="for")  # 0s stops the recording
 
 
 def frame_routes(source: StatusSource) -> tuple[Route | Fallback, ...]:
-    """Return the routes."""
+    """Return the routes that record and read a link's frames."""
 
     def read(request: Request) -> Answer:
         link, since = request.variables["link"], _parameter(request, "since", "0")
         if not since.isascii() or not since.isdigit() or len(since) > 19:
-            raise Refused(400, f"since: found {since!r}, expected the number of a frame, a whole number")
+            raise Refused(400, f"since: found {since!r}, expected a frame number (an integer)")
         return _answer(link, source.frames(link, int(since)))
 
     def record(request: Request) -> Answer:
@@ -50,7 +51,7 @@ def frame_routes(source: StatusSource) -> tuple[Route | Fallback, ...]:
         with bad_request():
             for_ns = 0 if duration in {"0", "0s"} else duration_of("for", duration)
         if for_ns > WATCH_MAX_NS:
-            raise Refused(400, f"for: found {duration}, expected {WATCH_MAX_NS // 60_000_000_000}m at most")
+            raise Refused(400, f"for: found {duration}, expected at most {WATCH_MAX_NS // 60_000_000_000}m")
         return _answer(link, source.watch_frames(link, for_ns))
 
     return (
@@ -59,7 +60,7 @@ def frame_routes(source: StatusSource) -> tuple[Route | Fallback, ...]:
             path="/links/{link}/frames",
             role=Role.ENGINEER,
             handle=read,
-            summary="What passed on a link while somebody looked.",
+            summary="Get the frames that were recorded on a link.",
             served=_SERVED,
             query=FramesQuery,
             gives=Frames,
@@ -69,7 +70,7 @@ def frame_routes(source: StatusSource) -> tuple[Route | Fallback, ...]:
             path="/links/{link}/frames",
             role=Role.ENGINEER,
             handle=record,
-            summary="Keep the frames of a link from now on, for some time.",
+            summary="Record the frames of a link for a limited time.",
             served=_SERVED,
             query=WatchQuery,
             gives=Frames,
@@ -82,12 +83,12 @@ def _explain(request: Request) -> Refused:
     if not _PATH.fullmatch(request.path):
         return not_served(request)
     if request.method not in {"GET", "HEAD", "PUT"}:
-        return not_allowed(f"{request.method} is not served here, expected GET or PUT", "GET, HEAD, PUT")
-    return Refused(403, "the frames of a link are shown on the gateway itself only, at 127.0.0.1")
+        return not_allowed(f"{request.method} is not allowed here, expected GET or PUT", "GET, HEAD, PUT")
+    return Refused(403, "the frames of a link are only available locally, at 127.0.0.1")
 
 
 def _parameter(request: Request, name: str, default: str) -> str:
-    """Return the only parameter that the route has."""
+    """Return the value of the route's only query parameter, and reject any other."""
     fields = parse_qs(request.form(), keep_blank_values=True)
     if unknown := sorted(set(fields) - {name}):
         raise Refused(400, f"unknown parameter {unknown[0]!r}, expected {name}")
@@ -96,5 +97,5 @@ def _parameter(request: Request, name: str, default: str) -> str:
 
 def _answer(link: str, frames: Frames | None) -> Answer:
     if frames is None:
-        raise Refused(404, f"no link {link!r} with frames; /v1/status names all links")
+        raise Refused(404, f"no link {link!r} with frames; /v1/status lists all links")
     return answer(frames)

@@ -1,4 +1,4 @@
-"""The HTTP service as a part of the running gateway."""
+"""Runs the HTTP server as a service of the gateway."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ from gateway.core.service import HEALTHY, Service, ServiceHealth
 
 @runtime_checkable
 class StatusPage(Protocol):
-    """A service that shows the status."""
+    """A service that serves the gateway's status over HTTP."""
 
     @property
     def url(self) -> str:
-        """Where, for people."""
+        """The service's base URL, for display."""
         ...
 
 
 class HttpService(Service[HostPort]):
-    """Its address holds until the gateway is started again."""
+    """The HTTP service. Changing its listen address requires a restart."""
 
     def __init__(self, ports: Ports) -> None:
         self._ports: Final = ports
@@ -40,7 +40,7 @@ class HttpService(Service[HostPort]):
         self._server: HttpServer | None = None
 
     async def start(self, section: HostPort) -> None:
-        """Raises `GatewayError` where it cannot listen."""
+        """Start listening. Raises `GatewayError` if the address cannot be bound."""
         ports, worker = self._ports, Worker("http")
         self._table = RouteTable(V1, host_routes(ports, worker), feature_routes(ports))
         router = V1Router(self._table, ports.supervisor.launch)
@@ -57,23 +57,23 @@ class HttpService(Service[HostPort]):
         self._listen, self._server = section, server
 
     async def reload(self, section: HostPort) -> bool:
-        """False where it is to listen elsewhere."""
+        """Return False if the listen address has changed, which requires a restart."""
         return section == self._listen
 
     async def stop(self) -> None:
-        """End every connection."""
+        """Stop listening and close all connections."""
         if self._server is not None:
             await self._server.close()
 
     @property
     def url(self) -> str:
-        """As `StatusPage.url`."""
+        """The service's base URL."""
         assert self._server is not None
         host, port = self._server.address
         return f"http://{host}:{port}"
 
     def health(self) -> ServiceHealth:
-        """Warn about the routes of features that are not served."""
+        """Return warnings about feature routes that are not served."""
         return (
             HEALTHY
             if self._table is None or not self._table.faults
@@ -81,10 +81,10 @@ class HttpService(Service[HostPort]):
         )
 
     def components(self) -> Iterator[Component]:
-        """Report how full the listeners are."""
+        """Yield the service's health component, with the load of its listeners."""
         if self._server is not None:
             yield Component(kind=ComponentKind.SERVICE, name="http", listener=self._server.load())
 
     def levels(self) -> tuple[Level, ...]:
-        """As `HttpServer.levels`."""
+        """Return the usage and limits of the HTTP server."""
         return () if self._server is None else self._server.levels()

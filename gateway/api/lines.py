@@ -19,7 +19,7 @@ PATH: Final = "/v1/uplinks"
 
 
 class LineSource(Protocol):
-    """The service of the uplinks."""
+    """The uplink service, as the source of network link states."""
 
     def line_list(self) -> LineList:
         """Return the state of each uplink's network link."""
@@ -50,7 +50,7 @@ def line_routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             path="/uplinks",
             role=Role.VIEWER,
             handle=show,
-            summary="The network link of each uplink, now and over the last day.",
+            summary="Get the network link state of each uplink, now and over the last day.",
             served=Listener.V1,
             gives=LineList,
         ),

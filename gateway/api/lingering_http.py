@@ -14,9 +14,9 @@ from typing import Final, cast
 import h11
 from uvicorn.protocols.http.h11_impl import H11Protocol, RequestResponseCycle
 
-# Limit (HTTP servers): Rest of a refused request that the console or the platform discards before it closes
-# the connection, so that the client can read the response.
-# Beyond: The connection is closed, as it is after 5 s of silence or 30 s in all.
+# Limit (HTTP servers): Remainder of a rejected request that the console or the platform discards before it
+# closes the connection, so that the client can read the response.
+# Beyond: The connection is closed. It is also closed after 5 s without data, or 30 s in total.
 DISCARDED_BYTES_MAX: Final = 64 << 20
 
 
@@ -36,7 +36,9 @@ class LingeringHttp(H11Protocol):
             cycle.transport = cast("asyncio.Transport", _ResponseTransport(self.transport, self._close))
 
     def last_cycle(self) -> RequestResponseCycle | None:
-        """Return the latest request. uvicorn's annotation omits that there is none at first."""
+        """Return the latest request cycle, or None before the first, which uvicorn's type
+        annotation omits.
+        """
         return self.cycle
 
     def data_received(self, data: bytes) -> None:
@@ -60,7 +62,7 @@ class LingeringHttp(H11Protocol):
             self.flow.resume_reading()
             self._restart_timeout()
             if self.transport.can_write_eof():  # not with TLS
-                with contextlib.suppress(OSError):  # the peer is gone; the next read reports that
+                with contextlib.suppress(OSError):  # the peer has disconnected; the next read reports that
                     self.transport.write_eof()
 
     def _discard(self, data: bytes) -> bool:

@@ -1,4 +1,4 @@
-"""`/metrics`: the status as Prometheus families, read at the moment of the scrape."""
+"""`/metrics`: the gateway's status as Prometheus metric families, collected at scrape time."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ _STATES: Final = ("up", "connecting", "down", "stopped")
 
 
 class Exposition:
-    """Writes what `source` says in the format the scraper asked for."""
+    """Encodes the metrics of a status source in the format that the scraper requests."""
 
     def __init__(self, source: StatusSource) -> None:
         self._registry: Final = CollectorRegistry(auto_describe=False)
         self._registry.register(_Collector(source))
 
     def write(self, accept: str) -> tuple[bytes, str]:
-        """Body and content type for an `Accept` header ("" for none)."""
+        """Return the body and content type for an `Accept` header, which may be empty."""
         encode, content_type = choose_encoder(accept)
         return encode(self._registry), content_type
 
@@ -64,12 +64,12 @@ def _metric(family: Family) -> Metric:
 
 
 def families_of(status: Status) -> Iterator[Family]:
-    """Every family that follows from the status alone."""
+    """Yield every metric family that is derived from the status alone."""
     yield _info(status)
-    yield _gauge("gateway_uptime_seconds", "Time since the start", status.uptime_s)
-    yield _gauge("gateway_epoch_number", "Number of this run, as in messages", status.epoch)
+    yield _gauge("gateway_uptime_seconds", "Time since the gateway started", status.uptime_s)
+    yield _gauge("gateway_epoch_number", "Epoch number of this run, as used in messages", status.epoch)
     yield _gauge(
-        "gateway_clock_synchronised", "1 when the wall clock follows a reference", status.time_synchronised
+        "gateway_clock_synchronised", "1 when the system clock is synchronised", status.time_synchronised
     )
     yield Family(
         name="gateway_points",
@@ -81,7 +81,9 @@ def families_of(status: Status) -> Iterator[Family]:
         ),
     )
     yield _gauge(
-        "gateway_points_per_second", "Values read each second, over the last seconds", status.points_per_s
+        "gateway_points_per_second",
+        "Values read per second, averaged over the last few seconds",
+        status.points_per_s,
     )
     yield from _component_families(status.components)
     yield from _link_families(status.links)
@@ -121,22 +123,22 @@ def _component_families(components: tuple[ComponentStatus, ...]) -> Iterator[Fam
 
 
 def _link_families(links: tuple[LinkStatus, ...]) -> Iterator[Family]:
-    yield _states("gateway_link_state", "1 for the state the link is in", "link", links)
+    yield _states("gateway_link_state", "1 for the link's current state", "link", links)
     for field, text in (
         ("requests_total", "Requests sent to devices"),
-        ("errors_total", "Exceptions and unusable answers"),
-        ("timeouts_total", "Requests without an answer in time"),
-        ("late_replies_total", "Answers dropped because they came too late"),
-        ("mismatched_replies_total", "Answers that did not match their request"),
+        ("errors_total", "Exception responses and invalid responses"),
+        ("timeouts_total", "Requests that timed out"),
+        ("late_replies_total", "Responses dropped because they arrived too late"),
+        ("mismatched_replies_total", "Responses that did not match their request"),
         ("check_errors_total", "Frames with a wrong checksum"),
-        ("reconnects_total", "Connections opened again"),
+        ("reconnects_total", "Reconnections"),
         ("received_bytes_total", "Bytes received"),
         ("sent_bytes_total", "Bytes sent"),
     ):
         yield _column(f"gateway_link_{field}", text, "counter", "link", links, field)
     yield _column(
         "gateway_link_utilisation_percent",
-        "Share of the time in which a request was in progress",
+        "Percentage of the time in which a request was in flight",
         "gauge",
         "link",
         links,
@@ -144,7 +146,7 @@ def _link_families(links: tuple[LinkStatus, ...]) -> Iterator[Family]:
     )
     yield Family(
         name="gateway_link_exceptions_total",
-        help="Requests refused by devices, by exception code",
+        help="Requests rejected by devices, by exception code",
         kind="counter",
         samples=tuple(
             Sample(count, (("link", link.name), ("code", code)))
@@ -154,19 +156,19 @@ def _link_families(links: tuple[LinkStatus, ...]) -> Iterator[Family]:
     )
     yield Family(
         name="gateway_link_counted_total",
-        help="What the protocol of the link counts besides, by name",
+        help="Additional protocol-specific counters of the link, by name",
         kind="counter",
         samples=tuple(
-            Sample(count, (("link", link.name), ("what", what)))
+            Sample(count, (("link", link.name), ("what", counter)))
             for link in links
-            for what, count in link.counters.items()
+            for counter, count in link.counters.items()
         ),
     )
     devices = [(link.name, device) for link in links for device in link.devices]
     for field, text in (
         ("scans_total", "Scans of the device"),
-        ("failures_total", "Requests not answered or refused, each attempt"),
-        ("overruns_total", "Scans that were skipped because the last one had not ended"),
+        ("failures_total", "Request attempts that got no response or were rejected"),
+        ("overruns_total", "Scans skipped because the previous one had not finished"),
     ):
         yield Family(
             name=f"gateway_device_{field}",
@@ -179,7 +181,7 @@ def _link_families(links: tuple[LinkStatus, ...]) -> Iterator[Family]:
         )
     yield Family(
         name="gateway_device_ok",
-        help="1 when the device answers as configured",
+        help="1 when the device responds as configured",
         kind="gauge",
         samples=tuple(
             Sample(device.state == "ok", (("link", link), ("device", device.name)))
@@ -189,16 +191,16 @@ def _link_families(links: tuple[LinkStatus, ...]) -> Iterator[Family]:
 
 
 def _server_families(servers: tuple[ServerStatus, ...]) -> Iterator[Family]:
-    yield _states("gateway_server_state", "1 for the state the server is in", "server", servers)
+    yield _states("gateway_server_state", "1 for the server's current state", "server", servers)
     for field, kind, text in (
         ("points", "gauge", "Points that clients can read"),
         ("requests_total", "counter", "Requests received"),
-        ("backlog", "gauge", "Records with events that clients have not confirmed, approximately"),
+        ("backlog", "gauge", "Approximate number of event records that clients have not confirmed"),
     ):
         yield _column(f"gateway_server_{field}", text, kind, "server", servers, field)
     yield Family(
         name="gateway_server_exceptions_total",
-        help="Requests refused, by exception code",
+        help="Requests rejected, by exception code",
         kind="counter",
         samples=tuple(
             Sample(count, (("server", server.name), ("code", code)))
@@ -209,21 +211,21 @@ def _server_families(servers: tuple[ServerStatus, ...]) -> Iterator[Family]:
 
 
 def _uplink_families(uplinks: tuple[UplinkStatus, ...]) -> Iterator[Family]:
-    yield _states("gateway_uplink_state", "1 for the state the uplink is in", "uplink", uplinks)
+    yield _states("gateway_uplink_state", "1 for the uplink's current state", "uplink", uplinks)
     for field, name, text in (
         ("backlog", "backlog_batches", "Batches that the broker has not acknowledged"),
-        ("backlog_bytes", "backlog_bytes", "Their size in the journal"),
+        ("backlog_bytes", "backlog_bytes", "Size in the journal of the unacknowledged batches"),
     ):
         yield _column(f"gateway_uplink_{name}", text, "gauge", "uplink", uplinks, field)
     yield Family(
         name="gateway_uplink_backlog_age_seconds",
-        help="Age of the oldest of them, 0 if there is none",
+        help="Age of the oldest unacknowledged batch, 0 if there is none",
         kind="gauge",
         samples=tuple(Sample(uplink.backlog_age_s or 0.0, (("uplink", uplink.name),)) for uplink in uplinks),
     )
     yield Family(
         name="gateway_uplink_line_state",
-        help="1 for how well the line carries what there is to send: good, limited, bad, offline",
+        help="1 for the network link's current state: good, limited, bad, offline",
         kind="gauge",
         samples=tuple(
             Sample(uplink.line == state, (("uplink", uplink.name), ("state", state)))
@@ -233,7 +235,7 @@ def _uplink_families(uplinks: tuple[UplinkStatus, ...]) -> Iterator[Family]:
     )
     yield Family(
         name="gateway_uplink_line_bytes_per_second",
-        help="What the line carries, or has carried at least; no sample until it is known",
+        help="Capacity of the network link, or a lower bound for it; absent until measured",
         kind="gauge",
         samples=tuple(
             Sample(uplink.line_bytes_per_s, (("uplink", uplink.name),))
@@ -243,15 +245,15 @@ def _uplink_families(uplinks: tuple[UplinkStatus, ...]) -> Iterator[Family]:
     )
     yield _column(
         "gateway_uplink_need_bytes_per_second",
-        "New values, as messages",
+        "Data rate needed to send new values as messages",
         "gauge",
         "uplink",
         uplinks,
         "need_bytes_per_s",
     )
     for part, text in (
-        ("used", "Data used of the budget, as the provider counts it"),
-        ("limit", "The budget, with what was carried over"),
+        ("used", "Data volume used from the budget, as the provider counts it"),
+        ("limit", "Data budget, including any volume carried over"),
     ):
         yield Family(
             name=f"gateway_uplink_budget_{part}_bytes",
@@ -269,16 +271,16 @@ def _uplink_families(uplinks: tuple[UplinkStatus, ...]) -> Iterator[Family]:
         (
             "quarantined_total",
             "quarantined_messages_total",
-            "Messages that the broker refused, which were set aside",
+            "Messages that the broker rejected, which were quarantined",
         ),
-        ("dropped_total", "dropped_batches_total", "Batches that a full buffer dropped"),
+        ("dropped_total", "dropped_batches_total", "Batches dropped because a buffer was full"),
         (
             "thinned_values_total",
             "thinned_values_total",
-            "Values that a full buffer removed (full: thin)",
+            "Values removed because a buffer was full (full: thin)",
         ),
         ("spared_values_total", "spared_values_total", "Values not sent because of on_slow_line"),
-        ("reconnects_total", "reconnects_total", "Connections opened again"),
+        ("reconnects_total", "reconnects_total", "Reconnections"),
         ("received_bytes_total", "received_bytes_total", "Bytes received"),
         ("sent_bytes_total", "sent_bytes_total", "Bytes sent"),
     ):
@@ -292,13 +294,13 @@ def _bridge_families(bridges: tuple[BridgeStatus, ...]) -> Iterator[Family]:
         outcomes.update(bridge.commands_total)
     yield Family(
         name="gateway_bridge_targets",
-        help="Targets of bridges by the state of their last value",
+        help="Bridge targets by the state of their last value",
         kind="gauge",
         samples=tuple(Sample(count, (("state", state),)) for state, count in sorted(states.items())),
     )
     yield Family(
         name="gateway_bridge_commands_total",
-        help="Commands of bridges by result",
+        help="Bridge commands by result",
         kind="counter",
         samples=tuple(Sample(outcomes[outcome], (("outcome", outcome),)) for outcome in _BRIDGE_OUTCOMES),
     )
@@ -308,7 +310,7 @@ def _journal_families(status: Status) -> Iterator[Family]:
     journal = status.journal
     yield Family(
         name="gateway_journal_state",
-        help="1 for the state the journal is in",
+        help="1 for the journal's current state",
         kind="gauge",
         samples=tuple(
             Sample(journal.state == state, (("state", state),))
@@ -317,12 +319,14 @@ def _journal_families(status: Status) -> Iterator[Family]:
     )
     yield _gauge("gateway_journal_size_bytes", "Size of the journal", journal.size_bytes)
     if journal.limit_bytes is not None:
-        yield _gauge("gateway_journal_limit_bytes", "Largest size of the journal", journal.limit_bytes)
+        yield _gauge("gateway_journal_limit_bytes", "Maximum size of the journal", journal.limit_bytes)
     if journal.free_bytes is not None:
-        yield _gauge("gateway_journal_free_bytes", "Bytes free on its file system", journal.free_bytes)
+        yield _gauge(
+            "gateway_journal_free_bytes", "Free space on the journal's file system", journal.free_bytes
+        )
     yield _gauge(
         "gateway_journal_committed_seq_number",
-        "Last number of this run that is on disk",
+        "Last sequence number of this run that is on disk",
         journal.committed_seq,
     )
     yield _count("gateway_journal_commits_total", "Commits to disk", journal.commits_total)
@@ -331,12 +335,12 @@ def _journal_families(status: Status) -> Iterator[Family]:
     )
     yield _gauge(
         "gateway_journal_commit_p99_seconds",
-        "99th percentile of the duration of the last commits",
+        "99th percentile of the duration of recent commits",
         journal.commit_p99_s,
     )
     yield _count(
         "gateway_journal_damaged_records_total",
-        "Records that were set aside because they are damaged",
+        "Damaged records that were quarantined",
         journal.damaged_total,
     )
     yield _count(
@@ -350,23 +354,27 @@ def _journal_families(status: Status) -> Iterator[Family]:
 
 def _history_families(history: HistoryStatus) -> Iterator[Family]:
     yield _gauge(
-        "gateway_history_size_bytes", "Size of what is kept only for the history", history.size_bytes
+        "gateway_history_size_bytes", "Size of the data that is retained only as history", history.size_bytes
     )
     yield _gauge(
-        "gateway_history_limit_bytes", "Largest size of the journal with its history", history.limit_bytes
+        "gateway_history_limit_bytes",
+        "Maximum size of the journal, including its history",
+        history.limit_bytes,
     )
     if history.oldest is not None:
         yield _gauge(
             "gateway_history_oldest_timestamp_seconds",
-            "Time of the oldest record of the history",
+            "Timestamp of the oldest history record",
             datetime.datetime.fromisoformat(history.oldest).timestamp(),
         )
     yield _count(
-        "gateway_history_deleted_bytes_total", "Deleted because of keep or max", history.deleted_bytes_total
+        "gateway_history_deleted_bytes_total",
+        "History deleted because of keep or max",
+        history.deleted_bytes_total,
     )
     yield _count(
         "gateway_history_gave_way_bytes_total",
-        "Deleted early because the disk was full",
+        "History deleted early because the disk was full",
         history.gave_way_bytes_total,
     )
 
@@ -380,7 +388,7 @@ def _info(status: Status) -> Family:
     )
     return Family(
         name="gateway_build_info",
-        help="Name, site, version and configuration",
+        help="Gateway name, site, software version and configuration version",
         kind="gauge",
         samples=(Sample(1, labels),),
     )

@@ -1,4 +1,4 @@
-"""The routes that monitor a gateway: health, metrics, status, and present and past values."""
+"""The monitoring routes: health, metrics, status, and current and past values."""
 
 from __future__ import annotations
 
@@ -24,23 +24,23 @@ if TYPE_CHECKING:
 
 
 class StatusResource:
-    """`/healthz`, `/livez`, `/metrics`, `/status` and `/points`."""
+    """The handlers of `/healthz`, `/livez`, `/metrics`, `/status` and `/points`."""
 
     def __init__(self, source: StatusSource, worker: Worker) -> None:
         """`worker` encodes large responses."""
         self._source: Final = source
         self._worker: Final = worker
-        self._exposition: Exposition | None = None  # until the first scrape
+        self._exposition: Exposition | None = None  # created on the first scrape
 
     def routes(self) -> tuple[Route, ...]:
-        """Return the routes."""
+        """Return the monitoring routes."""
         return (
             Route(
                 method="GET",
                 path="/healthz",
                 role=ANYBODY,
                 handle=self._health,
-                summary="Whether the gateway does its work. 503: it does not.",
+                summary="Check the gateway's health. Returns 503 if it is unhealthy.",
                 served=Listener.V1,
                 v1_path="/healthz",
             ),
@@ -49,7 +49,7 @@ class StatusResource:
                 path="/livez",
                 role=ANYBODY,
                 handle=self._liveness,
-                summary="Whether the process makes progress. 503: it does not.",
+                summary="Check the process's liveness. Returns 503 if it is not making progress.",
                 served=Listener.V1,
                 v1_path="/livez",
             ),
@@ -58,7 +58,7 @@ class StatusResource:
                 path="/metrics",
                 role=Role.VIEWER,
                 handle=self._metrics,
-                summary="Metrics as text for Prometheus, which sends a token.",
+                summary="Get the metrics in Prometheus text format. The scraper authenticates with a token.",
                 served=Listener.V1 | Listener.API,
                 v1_path="/metrics",
             ),
@@ -67,7 +67,7 @@ class StatusResource:
                 path="/points",
                 role=Role.VIEWER,
                 handle=self._points,
-                summary="The newest values, or those that changed since an earlier response.",
+                summary="Get the latest values, or those that changed since an earlier response.",
                 served=Listener.V1,
             ),
             Route(
@@ -75,7 +75,7 @@ class StatusResource:
                 path="/status",
                 role=Role.VIEWER,
                 handle=self._status,
-                summary="The gateway at a glance.",
+                summary="Get the gateway's status.",
                 served=Listener.V1 | Listener.API,
                 gives=Status,
             ),
@@ -109,7 +109,7 @@ class StatusResource:
         text = fields.get("since", ["0"])[-1]
         if not text.isascii() or not text.isdigit() or len(text) > 19:
             raise Refused(
-                400, f"since: found {text!r}, expected the counter of an earlier answer, a whole number"
+                400, f"since: found {text!r}, expected the counter from an earlier response (an integer)"
             )
         future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
         _encode_in_thread(self._worker, self._source.points(int(text)), future)
@@ -117,7 +117,10 @@ class StatusResource:
 
 
 class _QueryFuture(asyncio.Future[Answer]):
-    """Ends the query as soon as it is cancelled. A done callback could come after the worker has closed."""
+    """A future that cancels its query immediately when cancelled.
+
+    A done callback could run after the worker has closed.
+    """
 
     give_up: Callable[[], None]
 
@@ -131,23 +134,26 @@ class _QueryFuture(asyncio.Future[Answer]):
 def history_routes(
     source: HistorySource, worker: Worker, time_zone: Callable[[], str | None]
 ) -> tuple[Route, ...]:
-    """Return the routes for past values. `worker` encodes them. `time_zone` returns that of the site."""
+    """Return the history routes.
+
+    `worker` encodes the responses, and `time_zone` returns the site's time zone.
+    """
 
     def rows(request: Request) -> asyncio.Future[Answer]:
         try:
-            question = question_of(request.form(), source.wall_ns(), time_zone())
+            query = question_of(request.form(), source.wall_ns(), time_zone())
         except QuestionError as error:
             raise Refused(400, str(error)) from None
         future = _QueryFuture()
-        give_up = source.ask(
-            question,
-            done=lambda page: _encode_in_thread(worker, partial(answer_of, question, page), future),
+        cancel_query = source.ask(
+            query,
+            done=lambda page: _encode_in_thread(worker, partial(answer_of, query, page), future),
             failed=lambda status, reason: settle(future, Refused(status, reason)),
         )
-        if give_up is None:
-            reason = "enough questions about the past are at work, try again"
+        if cancel_query is None:
+            reason = "too many history queries are running, retry later"
             raise Refused(503, reason, headers=(("Retry-After", "1"),))
-        future.give_up = give_up
+        future.give_up = cancel_query
         return future
 
     route = Route(
@@ -155,7 +161,7 @@ def history_routes(
         path="/history/rows",
         role=Role.VIEWER,
         handle=rows,
-        summary="Past values one by one, or aggregates, in pages.",
+        summary="Get past values or aggregates, paginated.",
         served=Listener.V1 | Listener.API | Listener.APPLICATION,
         query=HistoryRowsQuery,
         gives=HistoryAnswer,
@@ -163,7 +169,10 @@ def history_routes(
         is_slow=True,
     )
     in_journal = msgspec.structs.replace(
-        route, path="/journal/values", summary="Its values by tag and time, in pages.", served=Listener.API
+        route,
+        path="/journal/values",
+        summary="Get the journal's values by tag and time, paginated.",
+        served=Listener.API,
     )
     return route, in_journal
 
@@ -175,7 +184,9 @@ def _encode_in_thread(worker: Worker, make: Callable[[], object], future: asynci
 
 
 def _import_exposition() -> type[Exposition]:
-    """Prometheus' library takes a while to import, and many gateways are never scraped."""
+    """Import the metrics encoder lazily: the Prometheus library is slow to import, and many gateways are
+    never scraped.
+    """
     from gateway.api.metrics import Exposition
 
     return Exposition

@@ -1,7 +1,8 @@
-"""`/v1/interventions`: what people did to tags at run time, and, over the socket of the state, doing it.
+"""`/v1/interventions`: lists the manual overrides of tags, and changes them over the control socket.
 
-`GET` shows all that hold. `PUT …/DEVICE/TAG?do=substitute&value=21.5&why=…&for=8h` does something to a tag
-(`substitute`, `block`, `inhibit`), `DELETE …/DEVICE/TAG` lets go; both answer what holds of the tag then.
+`GET` lists all active overrides. `PUT …/DEVICE/TAG?do=substitute&value=21.5&why=…&for=8h` overrides a tag
+(`substitute`, `block`, `inhibit`), and `DELETE …/DEVICE/TAG` releases it. Both respond with the tag's
+remaining overrides.
 """
 
 from __future__ import annotations
@@ -40,18 +41,18 @@ _KEYS: Final = ("do", "value", "why", "for", "by")
 
 
 class InterventionBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is to hold of a tag."""
+    """A manual override to apply to a tag."""
 
     do: Literal["substitute", "block", "inhibit"]
-    value: Annotated[Any, about("With `substitute`.")] = None
+    value: Annotated[Any, about("The substitute value. Only with `substitute`.")] = None
     why: str = ""
-    duration: Annotated[str, about("`8h`. Default: until somebody lets go.")] = msgspec.field(
+    duration: Annotated[str, about("Duration, such as `8h`. Default: until it is released.")] = msgspec.field(
         default="", name="for"
     )
 
 
 def intervention_routes(source: OperatorSource) -> tuple[Route | Fallback, ...]:
-    """Return the routes."""
+    """Return the routes for manual overrides."""
 
     def change(request: Request) -> asyncio.Future[Answer]:
         tag = "/".join(request.variables.values())  # two variables on `/api/v1`, one on `/v1`
@@ -74,7 +75,7 @@ def intervention_routes(source: OperatorSource) -> tuple[Route | Fallback, ...]:
             path="/interventions",
             role=Role.VIEWER,
             handle=lambda _: answer(source.held()),
-            summary="What people did to tags.",
+            summary="List the manual overrides of tags.",
             served=Listener.API | Listener.V1,
             gives=InterventionList,
         ),
@@ -83,7 +84,7 @@ def intervention_routes(source: OperatorSource) -> tuple[Route | Fallback, ...]:
             summary="Substitute a value, take a tag out of service, or inhibit its commands.",
             body=InterventionBody,
         ),
-        of_tag(method="DELETE", summary="Let go of a tag."),
+        of_tag(method="DELETE", summary="Release the manual overrides of a tag."),
         Fallback(PATH, _explain),
     )
 
@@ -98,7 +99,7 @@ def _explain(request: Request) -> Refused:
 
 
 def override_request_of(method: str, tag: str, query: str, *, who: str) -> OverrideRequest:
-    """Parse a request of the user `who` for a tag. Raises `ValueError`."""
+    """Parse an override request for a tag from the user `who`. Raises `ValueError`."""
     fields = last_of_each(query)
     unknown = sorted(set(fields) - set(_KEYS))
     if unknown:
@@ -109,14 +110,14 @@ def override_request_of(method: str, tag: str, query: str, *, who: str) -> Overr
     if action not in {"substitute", "block", "inhibit"} and not (method == "DELETE" and action == "release"):
         raise ValueError(f"do: found {action!r}, expected substitute, block or inhibit")
     if (action == "substitute") != ("value" in fields):
-        raise ValueError("value: goes with do=substitute, and only with it")
-    why = printable("why", fields.get("why", ""))
+        raise ValueError("value: required with do=substitute, and not allowed otherwise")
+    reason = printable("why", fields.get("why", ""))
     claimed = printable("by", fields.get("by", ""), NAME_CHARACTERS_MAX)
     return OverrideRequest(
-        action="release" if method == "DELETE" else action,  # type: ignore[arg-type]  # one of them, see above
+        action="release" if method == "DELETE" else action,  # type: ignore[arg-type]  # validated above
         tag=tag,
         by=signed_by(who, claimed),
         value=fields.get("value"),
-        why=why,
+        why=reason,
         for_ns=duration_of("for", fields["for"]) if "for" in fields else None,
     )

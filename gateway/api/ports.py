@@ -1,4 +1,4 @@
-"""What the running gateway offers to services and routes."""
+"""The interfaces that the running gateway provides to services and routes."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.plan.trial import TrialResult
 from gateway.pipeline.views.source import UplinkStatus
 
-if TYPE_CHECKING:  # loaded with the first change
+if TYPE_CHECKING:  # imported on the first configuration change
     from gateway.change.transaction import Transaction
 
 T = TypeVar("T")
 
 
 class Devices(DeviceReader, Protocol):
-    """The links to devices."""
+    """Access to the running device links."""
 
     def driver_of(self, device: str) -> LinkDriver | None:
         """Return the driver of a device's link, or None if it is not running."""
@@ -44,15 +44,17 @@ class UplinkMessages(Protocol):
     async def publish(
         self, uplink: str, topic: bytes, payload: bytes, *, is_urgent: bool = False
     ) -> str | None:
-        """Return None once the receiver has the message, or the reason if it rejects it for good.
+        """Publish a message.
 
-        Raises `LinkError` if the caller should retry later. An urgent message is also sent when the uplink's
+        Return None once the receiver has it, or the reason if it is rejected permanently.
+
+        Raises `LinkError` if the caller should retry later. An urgent message is sent even when the uplink's
         data budget is used up.
         """
         ...
 
     def connection(self, uplink: str) -> int:
-        """Return a number that no earlier connection had, or 0 while the uplink is not connected."""
+        """Return a unique number for the uplink's current connection, or 0 while it is not connected."""
         ...
 
     def status(self) -> Sequence[UplinkStatus]:
@@ -61,37 +63,42 @@ class UplinkMessages(Protocol):
 
 
 class Configuration(msgspec.Struct, frozen=True, kw_only=True):
-    """The configuration of the running gateway, and the ways to change it."""
+    """The configuration of the running gateway, and the functions that change it."""
 
-    directory: Path  # the files that it names are relative to this
+    directory: Path  # base directory of the relative paths in the configuration
     main_file: Path  # need not be called gateway.yaml
     journal: Path  # the journal's directory in this run, which may be on another disk than the state
     compiled: Callable[[], Compiled]
-    try_out: Callable[[Mapping[str, bytes | None]], Awaitable[TrialResult]]  # validates with other files
-    reload: Callable[[], Awaitable[Sequence[str]]]  # returns when it is done, with the errors
-    restart: Callable[[], None]  # stops in order, and starts again
+    # validates the configuration with the given files replaced (dry run)
+    try_out: Callable[[Mapping[str, bytes | None]], Awaitable[TrialResult]]
+    reload: Callable[[], Awaitable[Sequence[str]]]  # waits for the reload and returns its errors
+    restart: Callable[[], None]  # shuts down gracefully and starts again
     restart_pending: Callable[[], Sequence[str]]  # changed sections that apply at the next start
     start_failure: Callable[[], str | None]  # why this run fell back to older files; None while it starts
     snapshot: Callable[[Probing], Awaitable[GatewaySnapshot]]  # the state of every component
-    transaction: Callable[[], Transaction]  # changes the configuration on trial
+    # returns the transaction for changes that are pending confirmation
+    transaction: Callable[[], Transaction]
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
-    """What nearly every service needs. It finds everything else by interface. Use it in the event loop."""
+    """The dependencies that most services need; others are looked up by interface.
+
+    Use it only in the event loop.
+    """
 
     clock: Clock
     site_clock: Clock  # also counts as synchronised if the site trusts the operating system's time
-    supervisor: Supervisor  # `spawn` starts a lasting task, `launch` runs a coroutine once
+    supervisor: Supervisor  # `spawn` starts a long-running task, `launch` runs a coroutine once
     run_in_thread: RunInThread  # for small writes to the state directory
     filesystem: FileSystem
     state: Path  # the state directory
     site: Callable[[], Site]  # the active configuration
     read: Callable[[str, str], Reading | None]  # the last value of a device's tag
     _host: Mapping[object, object]
-    _find: Callable[..., Sequence[Any]]  # as `services`
+    _find: Callable[..., Sequence[Any]]  # implements `services`
 
     def host(self, interface: Callable[..., T]) -> T:
-        """Return a part that every gateway has. It stays the same object until the gateway stops.
+        """Return a core component that every gateway has. It remains the same object until the gateway stops.
 
         These are `Configuration`, `Devices`, `UplinkMessages`, `Hub`, `CommandDispatcher`, `ManualOverrides`,
         `Deliveries`, `Journal`, `HistoryService`, `Status` and `RecentLogs`.
@@ -110,5 +117,5 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
         return matches[0] if matches else None
 
     def services(self, interface: Callable[..., T], *, running_only: bool = True) -> Sequence[T]:
-        """As `service`, but return all of them, in the order in which they start."""
+        """Return all services that `service` would match, in start order."""
         return self._find(interface, running_only=running_only)

@@ -1,4 +1,7 @@
-"""The parameters of a request to the HTTP service. Each function raises ValueError, for people."""
+"""Parses the query parameters of HTTP requests.
+
+Errors are raised as `ValueError` with a user-facing message.
+"""
 
 from __future__ import annotations
 
@@ -14,39 +17,39 @@ WHY_CHARACTERS_MAX: Final = 200
 
 
 def parameters(
-    query: str, known: Sequence[str], *, repeated: Collection[str], count_max: int | None = None
+    query: str, allowed: Sequence[str], *, repeated: Collection[str], count_max: int | None = None
 ) -> dict[str, list[str]]:
-    """All texts of each. Only those that are `repeated` may come more than once."""
-    found = parse_qs(query, keep_blank_values=True, max_num_fields=count_max)
-    for key, texts in found.items():
-        if key not in known:
-            raise ValueError(f"unknown parameter {key!r}, expected {', '.join(known)}")
+    """Parse a query string into lists of values by key. Only keys in `repeated` may occur more than once."""
+    values = parse_qs(query, keep_blank_values=True, max_num_fields=count_max)
+    for key, texts in values.items():
+        if key not in allowed:
+            raise ValueError(f"unknown parameter {key!r}, expected {', '.join(allowed)}")
         if len(texts) > 1 and key not in repeated:
-            raise ValueError(f"{key}: found {len(texts)} of them, expected one")
-    return found
+            raise ValueError(f"{key}: found {len(texts)} values, expected one")
+    return values
 
 
 def last_of_each(query: str) -> dict[str, str]:
-    """Of a parameter that comes several times, the last text."""
+    """Parse a query string, keeping only the last value of each parameter."""
     return {name: texts[-1] for name, texts in parse_qs(query, keep_blank_values=True).items()}
 
 
 def printable(key: str, text: str, characters_max: int = WHY_CHARACTERS_MAX) -> str:
-    """What a person typed for the audit, without blanks around it."""
+    """Validate and return user-entered text for the audit log, with surrounding whitespace removed."""
     text = text.strip()
     if len(text) > characters_max or not text.isprintable():
-        expected = f"{characters_max} at most, all printable"
+        expected = f"at most {characters_max}, all printable"
         raise ValueError(f"{key}: found {len(text)} characters, expected {expected}")
     return text
 
 
-def printable_of(found: Mapping[str, list[str]], key: str) -> str:
-    """As `printable`, of what `parameters` found; empty where it is not there."""
-    return printable(key, found.get(key, [""])[0])
+def printable_of(values: Mapping[str, list[str]], key: str) -> str:
+    """Apply `printable` to a value from `parameters`. Return an empty string if the key is absent."""
+    return printable(key, values.get(key, [""])[0])
 
 
 def duration_of(key: str, text: str) -> int:
-    """`8h`, in ns."""
+    """Parse a duration parameter such as `8h` into nanoseconds."""
     try:
         return duration_ns(text)
     except PydanticCustomError as error:
@@ -54,5 +57,5 @@ def duration_of(key: str, text: str) -> int:
 
 
 def signed_by(user: str, claimed: str) -> str:
-    """For the audit: the user that a request came from, with the name that it gave if that is another."""
+    """Return the name for the audit log: the authenticated user, plus the claimed name if it differs."""
     return user if claimed in {"", user} else f"{claimed} ({user})"

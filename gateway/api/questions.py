@@ -1,4 +1,7 @@
-"""Parameters that gateway and console both describe. The console loads nothing that reads a configuration."""
+"""Query parameter types shared by the gateway and the console.
+
+The console must not import configuration modules.
+"""
 
 from __future__ import annotations
 
@@ -8,23 +11,27 @@ import msgspec
 
 
 def about(text: str) -> msgspec.Meta:
-    """For who reads the description of the API."""
+    """Return an annotation with a field's description for the API documentation."""
     return msgspec.Meta(description=text)
 
 
 class HistoryRowsQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Of which tags, from when to when."""
+    """Query parameters for history rows: the tags, the time range and the aggregation."""
 
     tag: Annotated[list[str], about("Patterns of device/tag, such as `pump-*/*`.")]
-    begin: Annotated[str, about("`-2h`, or a time as RFC 3339.")] = msgspec.field(default="-1h", name="from")
-    end: Annotated[str, about("As `from`.")] = msgspec.field(default="now", name="to")
-    every: Annotated[
-        str, about("Aggregates of spans: `5m`, `day`, `week`, `month`, `year`. Else each value.")
-    ] = ""
-    offset: Annotated[str, about("Starts the spans this much later in local time: `6h`.")] = ""
-    zone: Annotated[str, about("Time zone of the spans. Default: the gateway's.")] = ""
-    more: Annotated[str, about("Further functions over each: docs/history.md.")] = msgspec.field(
-        default="", name="with"
+    begin: Annotated[str, about("Start time: `-2h`, or an RFC 3339 timestamp.")] = msgspec.field(
+        default="-1h", name="from"
     )
-    limit: Annotated[int, about("Rows in one answer.")] = 1000
-    after: Annotated[str, about("`after` of the page before.")] = ""
+    end: Annotated[str, about("End time, in the same format as `from`.")] = msgspec.field(
+        default="now", name="to"
+    )
+    every: Annotated[
+        str, about("Aggregation period: `5m`, `day`, `week`, `month`, `year`. Default: individual values.")
+    ] = ""
+    offset: Annotated[str, about("Shifts the start of the periods by this much in local time: `6h`.")] = ""
+    zone: Annotated[str, about("Time zone of the periods. Default: the gateway's.")] = ""
+    more: Annotated[str, about("Additional aggregate functions for each period. See docs/history.md.")] = (
+        msgspec.field(default="", name="with")
+    )
+    limit: Annotated[int, about("Maximum number of rows per response.")] = 1000
+    after: Annotated[str, about("Pagination cursor: the `after` value of the previous page.")] = ""

@@ -1,6 +1,6 @@
-"""`/v1/uplinks/refused`: list the messages that receivers refuse; resend or discard them.
+"""`/v1/uplinks/refused`: lists, resends or discards the messages that receivers reject.
 
-`GET` lists their topics. `PUT …?do=resend|discard&uplink=NAME&topic=…` is served by the control socket only.
+`GET` lists their topics. `PUT …?do=resend|discard&uplink=NAME&topic=…` is served only on the control socket.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ _KEYS: Final = ("do", "uplink", "topic", "to", "via", "why", "by")
 
 
 class RefusedSource(Protocol):
-    """The service of the uplinks."""
+    """The uplink service, as the source of rejected messages."""
 
     def refused_requests(self) -> RefusedRequests:
-        """Return the handler of operators' requests."""
+        """Return the handler of operators' requests about rejected messages."""
         ...
 
 
 def refused_routes(ports: Ports) -> tuple[Route, ...]:
-    """Return the routes."""
+    """Return the routes for rejected messages."""
 
     def requests(request: Request) -> RefusedRequests:
         uplinks = ports.service(RefusedSource)
@@ -57,7 +57,7 @@ def refused_routes(ports: Ports) -> tuple[Route, ...]:
             path="/uplinks/refused",
             role=Role.VIEWER,
             handle=lambda request: answer(requests(request).topics()),
-            summary="The topics of the messages that receivers have refused.",
+            summary="List the topics of the messages that receivers have rejected.",
             served=Listener.V1,
             gives=RefusedList,
         ),
@@ -66,7 +66,7 @@ def refused_routes(ports: Ports) -> tuple[Route, ...]:
             path="/uplinks/refused",
             role=Role.ENGINEER,
             handle=change,
-            summary="Resend or discard refused messages.",
+            summary="Resend or discard rejected messages.",
             served=Listener.SOCKET,
             gives=RefusedDone,
             is_slow=True,
@@ -75,7 +75,7 @@ def refused_routes(ports: Ports) -> tuple[Route, ...]:
 
 
 def explain_refused(request: Request) -> Refused:
-    """Return why a request for `PATH`, or below it, matches no route."""
+    """Return the error for a request for `PATH`, or below it, that matches no route."""
     if request.path != PATH:
         return Refused(404, f"found {request.path}, expected {PATH}")
     if request.method != "PUT":

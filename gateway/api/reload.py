@@ -22,13 +22,13 @@ RELOAD_PATH: Final = "/v1/reload"
 
 
 class ReloadResult(msgspec.Struct, frozen=True):
-    """The response. With any error, the previous configuration still runs."""
+    """The result of a reload. If there are errors, the previous configuration is still running."""
 
     errors: tuple[str, ...]
 
 
 def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route | Fallback, ...]:
-    """Return the routes. `worker` encodes snapshots."""
+    """Return the reload and snapshot routes. `worker` encodes snapshots."""
 
     async def reload(_request: Request) -> Answer:
         try:
@@ -40,8 +40,8 @@ def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route |
         probe = dict(parse_qsl(request.query)).get("probe", Probing.NONE)
         if probe not in tuple(Probing):
             raise Refused(400, f"probe: found {probe!r:.40}, expected one of {', '.join(Probing)}")
-        taken = await configuration.snapshot(Probing(probe))
-        return await worker.run(lambda: answer(taken))
+        result = await configuration.snapshot(Probing(probe))
+        return await worker.run(lambda: answer(result))
 
     return (
         Route(
@@ -49,7 +49,7 @@ def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route |
             path="/reload",
             role=Role.ENGINEER,
             handle=reload,
-            summary="Reload the configuration, and respond when that has ended.",
+            summary="Reload the configuration and wait for the result.",
             served=Listener.SOCKET,
             gives=ReloadResult,
             is_slow=True,
@@ -59,13 +59,13 @@ def reload_routes(configuration: Configuration, worker: Worker) -> tuple[Route |
             path="/snapshot",
             role=Role.ENGINEER,
             handle=snapshot,
-            summary="The state of every component, to compare before and after a change.",
+            summary="Get the state of every component, for comparison before and after a change.",
             served=Listener.SOCKET,
             gives=GatewaySnapshot,
             allows_head=False,
         ),
-        _fallback("POST", RELOAD_PATH, "a reload is requested"),
-        _fallback("GET", SNAPSHOT_PATH, "snapshots are served only"),
+        _fallback("POST", RELOAD_PATH, "a reload can only be requested"),
+        _fallback("GET", SNAPSHOT_PATH, "snapshots are only served"),
     )
 
 

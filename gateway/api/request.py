@@ -1,4 +1,4 @@
-"""The request that a route's handler gets, and how the handler answers or refuses."""
+"""The request that a route handler receives, and the response and error types that it produces."""
 
 from __future__ import annotations
 
@@ -16,83 +16,87 @@ from gateway.core.role import Role
 
 T = TypeVar("T")
 
-AGAIN_S: Final = 5  # in Retry-After, where nobody knows better
+AGAIN_S: Final = 5  # default value of Retry-After
 _LATER: Final = frozenset({429, 503})
-APPLICATION: Final = "application"  # kind of a caller: a program that the storage platform has judged
+APPLICATION: Final = "application"  # caller kind: a program that the storage platform has authorised
 PROBLEM: Final = "application/problem+json"  # RFC 9457
-NESTED_TOO_DEEPLY: Final = "the JSON of the body is nested too deeply"
+NESTED_TOO_DEEPLY: Final = "the JSON body is nested too deeply"
 # Limit (Console): Values in the JSON body of an API request, counted as commas and opening brackets.
 # Beyond: 400.
 VALUES_MAX: Final = 100_000
 _TITLES: Final = {
-    400: "This request cannot be understood",
-    401: "Nobody is logged in",
-    403: "This is not allowed",
-    404: "There is no such thing",
-    405: "This cannot be done here",
-    409: "This does not fit how things are now",
-    413: "This is too large",
-    415: "This is of the wrong type",
-    422: "The configuration has faults",
-    426: "Another protocol is spoken here",
+    400: "Bad request",
+    401: "Authentication required",
+    403: "Permission denied",
+    404: "Not found",
+    405: "Method not allowed",
+    409: "Conflict with the current state",
+    413: "Request too large",
+    415: "Unsupported media type",
+    422: "Invalid configuration",
+    426: "Protocol upgrade required",
     429: "Too many requests",
-    500: "The gateway failed at this",
-    502: "Somebody else does not take it",
-    503: "The gateway cannot do this now",
-    504: "No answer in time",
-    507: "There is no room for it",
+    500: "Internal gateway error",
+    502: "Upstream request failed",
+    503: "Service unavailable",
+    504: "Request timed out",
+    507: "Insufficient storage",
 }
 
 
 _TYPE: Final = re.compile("`([^`]+)`")
 _TYPES: Final = {
-    "int": "a whole number",
+    "int": "an integer",
     "float": "a number",
-    "str": "a text",
+    "str": "a string",
     "bool": "true or false",
     "object": "an object",
     "array": "a list",
 }
-_SAID: Final = re.compile(  # how reasons are written everywhere: "for: found 'x', expected a duration"
+_SAID: Final = re.compile(  # the common format of error messages: "for: found 'x', expected a duration"
     r"(?:([a-z_]+): |[^:]{1,300}: )?(?:found|unknown parameter) '?([^\n]{1,300}?)'?, expected (.{1,500})",
     re.DOTALL,
 )
 
 
 class Listener(enum.Flag):
-    """Where a request arrives, and where a route is served."""
+    """The listener on which a request arrives, or the set of listeners on which a route is served."""
 
     API = enum.auto()  # `/api/v1` of the console, with a login
-    APPLICATION = enum.auto()  # the same, from a process that has checked an application's rights itself
+    # `/api/v1` from a process that has already checked an application's permissions
+    APPLICATION = enum.auto()
     SOCKET = enum.auto()  # `/v1` on the control socket; its users have every role
     LOOPBACK = enum.auto()  # `/v1` of the HTTP service from this machine, without a login
-    NETWORK = enum.auto()  # the same from another machine
+    NETWORK = enum.auto()  # `/v1` of the HTTP service from another machine, without a login
 
     HTTP = LOOPBACK | NETWORK
     V1 = SOCKET | HTTP
 
 
 class Caller(msgspec.Struct, frozen=True, kw_only=True):
-    """Who asks. `role` is None for somebody who is not logged in."""
+    """The sender of a request. `role` is None if the caller is not logged in."""
 
-    name: str = ""  # as the audit has it
+    name: str = ""  # name for the audit log
     role: Role | None = None
     peer: str = ""  # address of the browser or program
-    session: str = ""  # what the session is called in lists; empty for a token
-    kind: str = "session"  # token, display, guest: of the demo; proxy: names a user; or `APPLICATION`
-    is_locked: bool = False  # a session whose user has to type the password again
-    reads_documents: bool = False  # a right that no role includes
+    session: str = ""  # the session's name in session lists; empty for a token
+    # or token, display, guest (in the demo), proxy (which names a user), or `APPLICATION`
+    kind: str = "session"
+    is_locked: bool = False  # the session's user must enter the password again
+    reads_documents: bool = False  # a permission that no role includes
 
     @property
     def issuer(self) -> str:
-        """As the audit has it: a program may be called like a user."""
+        """The caller's name for the audit log, prefixed with its kind, because a program may have the same
+        name as a user.
+        """
         if self.kind == APPLICATION:
             return f"application:{self.name}"
         return f"{'token' if self.kind in {'token', 'display', 'guest'} else 'user'}:{self.name}"
 
 
 class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One thing that is wrong, and where."""
+    """One validation error and its location."""
 
     field: str = ""
     found: str = ""
@@ -100,11 +104,11 @@ class Fault(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     file: str = ""
     line: int = 0
     column: int = 0
-    text: str = ""  # all of it in one line
+    text: str = ""  # the complete message on one line
 
 
 class ProblemDetails(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The body of every refusal: RFC 9457, with what was found and what to do."""
+    """The body of every error response: RFC 9457, extended with what was found and what was expected."""
 
     status: int
     title: str
@@ -116,7 +120,10 @@ class ProblemDetails(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
 
 class Refused(GatewayError):
-    """A request is refused. Raised by handlers; the answer says why, and when to try again."""
+    """Raised by a handler to reject a request.
+
+    The response gives the reason and, if applicable, when to retry.
+    """
 
     def __init__(
         self,
@@ -130,11 +137,11 @@ class Refused(GatewayError):
         headers: tuple[tuple[str, str], ...] = (),
     ) -> None:
         super().__init__(detail)
-        if not (field or found or expected) and (said := _SAID.fullmatch(detail)) is not None:
-            field, found, expected = (text or "" for text in said.groups())
+        if not (field or found or expected) and (match := _SAID.fullmatch(detail)) is not None:
+            field, found, expected = (text or "" for text in match.groups())
         self.problem: Final = ProblemDetails(
             status=status,
-            title=_TITLES.get(status, "This was refused"),
+            title=_TITLES.get(status, "Request rejected"),
             detail=detail,
             field=field,
             found=found,
@@ -157,7 +164,7 @@ class Refused(GatewayError):
 
 
 class FileBody(msgspec.Struct, frozen=True):
-    """An open file, which is sent piece by piece and then closed."""
+    """An open file that is sent in chunks as a response body and then closed."""
 
     descriptor: int
     size: int
@@ -174,7 +181,7 @@ class ErrorBody(msgspec.Struct, frozen=True):
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """Status code, body and its type."""
+    """An HTTP response: status code, body, content type and headers."""
 
     code: int
     body: bytes
@@ -184,12 +191,12 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 def answer(body: object, code: int = 200) -> Answer:
-    """JSON of a struct."""
+    """Return a response with `body` encoded as JSON."""
     return Answer(code, msgspec.json.encode(body))
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
-    """One request to one route. `variables` are the parts of the path that the route names."""
+    """A request to a route. `variables` holds the values of the route's path variables."""
 
     caller: Caller
     method: str
@@ -200,29 +207,29 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     body: bytes = b""
     content_type: str = ""
     headers: Mapping[str, str] = {}  # by lower-case name; only on `/v1`
-    if_match: str = ""  # the header: ETags of what somebody began with
-    connected_ns: int = 0  # since when its connection is open, by the running time; 0: not known
-    has_too_many_values: bool = False  # the router sets it, see `VALUES_MAX`
+    if_match: str = ""  # the If-Match header: ETags of the version that the client edited
+    connected_ns: int = 0  # monotonic time at which the connection was opened; 0 if unknown
+    has_too_many_values: bool = False  # set by the router; see `VALUES_MAX`
 
     def json(self, kind: type[T]) -> T:
-        """The body. Refuses one that is not as `kind` says."""
+        """Decode the JSON body as `kind`. Raises `Refused` with status 400 if it is invalid."""
         if self.has_too_many_values:
             raise Refused(
-                400, f"{NESTED_TOO_DEEPLY} or has too many values", expected=f"{VALUES_MAX} at most"
+                400, f"{NESTED_TOO_DEEPLY} or has too many values", expected=f"at most {VALUES_MAX}"
             )
         try:
             return msgspec.json.decode(self.body or b"{}", type=kind)
         except msgspec.MsgspecError as error:
             raise _not_understood(error, _fields_of(kind)) from None
         except UnicodeDecodeError:
-            raise Refused(400, "the body is no UTF-8 text") from None
+            raise Refused(400, "the body is not valid UTF-8") from None
         except RecursionError:
             raise Refused(400, NESTED_TOO_DEEPLY) from None
 
     def form(self) -> str:
-        """Return the query string with the fields of the body, for a route with a parser of its own.
+        """Return the query string with the fields of the body added, for a route that has its own parser.
 
-        The body is a JSON object on `/api/v1`. The control socket adds its web form to `query`.
+        On `/api/v1` the body is a JSON object. The control socket has already added its form data to `query`.
         """
         if not self.body:
             return self.query
@@ -234,25 +241,25 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         return "&".join(filter(None, [self.query, urlencode(fields, doseq=True)]))
 
     def fields(self, kind: type[T]) -> T:
-        """The parameters behind `?`. One that comes several times is a list."""
-        found = parse_qs(self.query, keep_blank_values=True)
+        """Decode the query parameters as `kind`. A list field receives all values of a repeated parameter."""
+        parameters = parse_qs(self.query, keep_blank_values=True)
         names = _fields_of(kind)
-        for name in found:
+        for name in parameters:
             if name not in names:
                 raise Refused(
                     400, f"unknown parameter {name!r:.100}", field=name[:100], expected=", ".join(names)
                 )
-        plain: dict[str, Any] = {
-            name: texts if _is_list(names[name]) else texts[-1] for name, texts in found.items()
+        values: dict[str, Any] = {
+            name: texts if _is_list(names[name]) else texts[-1] for name, texts in parameters.items()
         }
         try:
-            return msgspec.convert(plain, kind, strict=False)
+            return msgspec.convert(values, kind, strict=False)
         except msgspec.ValidationError as error:
             raise _not_understood(error, names) from None
 
 
 def _fields_of(kind: Any) -> dict[str, Any]:
-    """Their types by name; none of what is no Struct."""
+    """Return a Struct's field types by name, or an empty dict for any other type."""
     is_struct = isinstance(kind, type) and issubclass(kind, msgspec.Struct)
     return {field.encode_name: field.type for field in msgspec.structs.fields(kind)} if is_struct else {}
 
@@ -262,19 +269,24 @@ def _is_list(kind: Any) -> bool:
 
 
 def _not_understood(error: Exception, kinds: Mapping[str, Any]) -> Refused:
-    """msgspec says "Expected `int`, got `str` - at `$.age`"; people read "age: found a text, expected …"."""
+    """Convert a msgspec error such as "Expected `int`, got `str` - at `$.age`" to "age: found a string,
+    expected …".
+    """
     if not isinstance(error, msgspec.ValidationError):
         reason = str(error).removeprefix("JSON is malformed: ")
-        expected = "JSON, in which NaN and Infinity are none"
-        return Refused(400, f"the body is no JSON: {reason}", expected=expected)
-    text, _, place = str(error).partition(" - at ")
-    field = place.strip("`").removeprefix("$").removeprefix(".")
+        expected = "valid JSON, without NaN or Infinity"
+        return Refused(400, f"the body is not valid JSON: {reason}", expected=expected)
+    text, _, field_path = str(error).partition(" - at ")
+    field = field_path.strip("`").removeprefix("$").removeprefix(".")
     if (missing := text.removeprefix("Object missing required field ")) != text:
         field, found, expected = ".".join(filter(None, [field, missing.strip("`")])), "nothing", "a value"
     elif (choice := text.removeprefix("Invalid enum value ")) != text:
         found, expected = choice.strip("'"), ", ".join(_choices(kinds.get(field))) or "another value"
     else:
-        text = _TYPE.sub(lambda name: " or ".join(_TYPES.get(one, one) for one in name[1].split(" | ")), text)
+        text = _TYPE.sub(
+            lambda name: " or ".join(_TYPES.get(type_name, type_name) for type_name in name[1].split(" | ")),
+            text,
+        )
         expected, _, found = text.removeprefix("Expected ").partition(", got ")
     reason = f"found {found}, expected {expected}" if found else f"expected {expected}"
     if text == expected:  # such as "Number out of range"
@@ -285,7 +297,10 @@ def _not_understood(error: Exception, kinds: Mapping[str, Any]) -> Refused:
 
 
 def _choices(kind: Any) -> list[str]:
-    """What a field may say; also where it may say nothing."""
+    """Return the non-empty literal values that a field's type allows, including those of an optional type."""
     return [
-        word for one in get_args(kind) for word in ([one] if isinstance(one, str) else _choices(one)) if word
+        literal
+        for argument in get_args(kind)
+        for literal in ([argument] if isinstance(argument, str) else _choices(argument))
+        if literal
     ]

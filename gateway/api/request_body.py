@@ -1,45 +1,46 @@
-"""The body of a request: as much of it as is taken, and no more in memory."""
+"""Buffers a request body up to a size limit, discarding the excess."""
 
 from __future__ import annotations
 
 from typing import Final
 
-SKIPPED_BYTES_MAX: Final = 1 << 20  # of a longer one, so that its sender reads the refusal
+# excess bytes that are read and discarded, so that the sender can read the error response
+SKIPPED_BYTES_MAX: Final = 1 << 20
 
 
 class RequestBody:
-    """Of one request after the other."""
+    """The body buffer of a connection, reused for each request."""
 
     def __init__(self) -> None:
-        self.limit = 0  # bytes; 0: the request may have none
+        self.limit = 0  # in bytes; 0 means that the request must have no body
         self._data: Final = bytearray()
         self._skipped = 0
 
     def begin(self, limit: int) -> None:
-        """Another request, whose body may have so many bytes."""
+        """Reset the buffer for a new request whose body may have up to `limit` bytes."""
         self.limit, self._skipped = limit, 0
         self._data.clear()
 
     def add(self, data: bytes) -> bool:
-        """A piece of it. False where no more is to be read."""
-        room = self.limit - len(self._data)
-        self._data.extend(data[:room])
-        self._skipped += max(0, len(data) - room)
+        """Add a chunk of the body. Return False if no more should be read."""
+        remaining = self.limit - len(self._data)
+        self._data.extend(data[:remaining])
+        self._skipped += max(0, len(data) - remaining)
         return bool(self.limit) and self._skipped <= SKIPPED_BYTES_MAX
 
     @property
     def fault(self) -> str:
-        """Why it is not taken; empty where it is."""
+        """The reason why the body is rejected, or an empty string if it is accepted."""
         if not self._skipped:
             return ""
         return (
-            f"found a body above {self.limit} bytes"
+            f"found a body larger than {self.limit} bytes"
             if self.limit
-            else "requests with a body are not served here"
+            else "a request body is not allowed here"
         )
 
     def take(self) -> bytes:
-        """All of it."""
+        """Return the complete body and clear the buffer."""
         data = bytes(self._data)
         self._data.clear()
         return data

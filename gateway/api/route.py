@@ -1,4 +1,4 @@
-"""The declaration of a route: what it is, who may call it, and where it is served."""
+"""The declaration of a route: its handler, who may call it, and where it is served."""
 
 from __future__ import annotations
 
@@ -16,26 +16,26 @@ ANYBODY: Final = None
 
 @runtime_checkable
 class Upload(Protocol):
-    """Receives a request body piece by piece, so that it may be larger than memory."""
+    """Receives a request body in chunks, so that it may be larger than memory."""
 
     def add(self, data: bytes, resume: Callable[[], None]) -> bool:
-        """Take a piece. Return False to pause the client until `resume` is called."""
+        """Accept a chunk. Return False to pause the client until `resume` is called."""
         ...
 
     async def finish(self) -> Answer:
-        """Return the response after the last piece. Raises `Refused`."""
+        """Return the response after the last chunk. Raises `Refused`."""
         ...
 
     def abort(self) -> None:
-        """Discard the pieces, because the client has left."""
+        """Discard the received chunks, because the client has disconnected."""
         ...
 
 
 Handler: TypeAlias = Callable[[Request], Answer | Awaitable[Answer] | Upload]
-"""Returns the response, or raises `Refused`.
+"""A route handler, which returns the response or raises `Refused`.
 
-If the client leaves, a returned future is cancelled. A coroutine is cancelled on `/api/v1`, and runs to its
-end on `/v1`.
+If the client disconnects, a returned future is cancelled. A coroutine is cancelled on `/api/v1`, and runs to
+completion on `/v1`.
 """
 
 
@@ -47,11 +47,11 @@ def checked_answer(result: object) -> Answer:
 
 
 class Route(msgspec.Struct, frozen=True, kw_only=True):
-    """One method of one path. `{name}` in the path is a variable; `{name*}` at its end takes the rest."""
+    """One HTTP method on one path. `{name}` in the path is a variable; a final `{name*}` matches the rest."""
 
     method: str
-    path: str  # after `/api/v1` and `/v1`
-    role: Role | None  # the lowest that may call it, or `ANYBODY`
+    path: str  # relative to `/api/v1` and `/v1`
+    role: Role | None  # the minimum role required, or `ANYBODY`
     handle: Handler
     summary: str  # one sentence, for OpenAPI
     served: Listener = Listener.API
@@ -59,9 +59,9 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     # Types, for OpenAPI
     query: type | None = None  # a Struct with a field for each parameter
     body: type | None = None
-    gives: Any = None  # the body of a success: a type, or a union with None
-    refuses_with: type | None = None  # a body that an error may have instead of problem details
-    messages: tuple[type, type] | None = None  # of a WebSocket: from the client, and to it
+    gives: Any = None  # type of the success response body, or a union with None
+    refuses_with: type | None = None  # type of an error body that may replace problem details
+    messages: tuple[type, type] | None = None  # WebSocket message types: from the client, and to it
 
     # Exceptions to the role, on `/api/v1`
     for_locked: bool = False  # a locked session may call it; the handler gives it no plant data
@@ -69,24 +69,28 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     reads_documents: bool = False  # the handler also requires `Caller.reads_documents`, and audits the call
 
     # On `/v1`
-    v1_path: str = ""  # the whole path, if it is not `/v1` and `path`
-    allows_head: bool = True  # a GET route also answers HEAD
-    is_slow: bool = False  # a client that closes its sending side has left, and gets no response
-    body_bytes_max: int = 0  # on the HTTP service; the control socket has a limit of its own
+    v1_path: str = ""  # the full path, if it is not `/v1` followed by `path`
+    allows_head: bool = True  # a GET route also handles HEAD
+    # a client that closes its sending side counts as disconnected, and gets no response
+    is_slow: bool = False
+    body_bytes_max: int = 0  # on the HTTP service; the control socket has its own limit
     takes_upload: bool = False  # the handler is called before the body arrives, and returns an `Upload`
 
     def __post_init__(self) -> None:
         if self.role is not ANYBODY and not isinstance(self.role, Role):
             raise TypeError(f"{self}: found the role {self.role!r}, expected a Role or ANYBODY")
         if Listener.NETWORK in self.served and self.role not in {ANYBODY, Role.VIEWER}:
-            raise TypeError(f"{self} needs more than a viewer, but Listener.NETWORK has no login")
+            raise TypeError(f"{self} requires a role above viewer, but Listener.NETWORK has no login")
 
     def __str__(self) -> str:
         return f"{self.method} {self.path}"
 
 
 class Fallback(msgspec.Struct, frozen=True):
-    """Explains why a request for `prefix`, or below it, matches no route on `/v1`. It cannot serve one."""
+    """Produces the error for a request for `prefix`, or below it, that matches no route on `/v1`.
+
+    It cannot serve requests.
+    """
 
     prefix: str  # `/v1/NAME`
     explain: Callable[[Request], Refused]

@@ -28,7 +28,7 @@ _VARIABLE: Final = re.compile(r"{(\w+)\*?}")
 
 
 class FeatureRoutes(msgspec.Struct, frozen=True):
-    """One function of `Feature.routes`, not imported yet."""
+    """One route factory from `Feature.routes`, not yet imported."""
 
     feature: str
     prefixes: tuple[str, ...]
@@ -56,7 +56,7 @@ def full_path(route: Route, root: str) -> str | None:
 
 
 class _Branch(msgspec.Struct):
-    """The routes at one segment of a path, and below it."""
+    """A node of the route tree: the routes at one path segment, and the branches below it."""
 
     fixed: dict[str, _Branch] = {}
     variable: _Branch | None = None
@@ -65,7 +65,10 @@ class _Branch(msgspec.Struct):
 
 
 class RouteTable:
-    """Each prefix, such as `/v1/alarms`, belongs to the gateway or to one feature."""
+    """Looks up routes by path.
+
+    Each prefix, such as `/v1/alarms`, belongs to the gateway or to one feature.
+    """
 
     def __init__(
         self,
@@ -76,7 +79,7 @@ class RouteTable:
         reserved: Iterable[str] = (),
     ) -> None:
         """`root` is `V1` or `API`. No feature may have one of the `reserved` prefixes."""
-        self.faults: Final[list[str]] = []  # why routes of features are not served
+        self.faults: Final[list[str]] = []  # reasons why feature routes are not served
         self._root: Final = root
         self._tree: Final = _Branch()
         self._routes: Final[dict[str, Route]] = {}  # by method and path
@@ -84,12 +87,12 @@ class RouteTable:
         self._owners: Final[dict[str, FeatureRoutes]] = {}  # by prefix
         self._unloaded: Final[set[str]] = set()
         self._failed: Final[set[str]] = set()
-        own = tuple(routes)
-        self._add(own)
-        taken = {*reserved, *(_prefix_of(declared, root) for declared in own)}
+        builtin = tuple(routes)
+        self._add(builtin)
+        builtin_prefixes = {*reserved, *(_prefix_of(declared, root) for declared in builtin)}
         for source in of_features:
             for prefix in source.prefixes:
-                self._claim(source, prefix, taken)
+                self._claim(source, prefix, builtin_prefixes)
 
     def routes(self) -> tuple[Route, ...]:
         """Return all routes. Imports those of every feature."""
@@ -98,20 +101,20 @@ class RouteTable:
         return tuple(self._routes.values())
 
     def feature_of(self, path: str) -> str:
-        """Return the name of the feature that owns a whole path, or "" for the gateway itself."""
+        """Return the name of the feature that owns a full path, or "" for the gateway itself."""
         source = self._owners.get(_prefix(path))
         return "" if source is None else source.feature
 
     def fallback(self, path: str) -> Fallback | None:
-        """Return the fallback for a whole path that `matches` has been asked for."""
+        """Return the fallback for a full path. `matches` must have been called for that path."""
         return self._fallbacks.get(_prefix(path))
 
     def exact(self, method: str, path: str) -> Route | None:
-        """Return the route that is declared with this whole path, if it is loaded and has no variables."""
+        """Return the route that is declared with this full path, if it is loaded and has no variables."""
         return None if "{" in path else self._routes.get(f"{method} {path}")
 
     def matches(self, segments: Sequence[str]) -> list[tuple[Mapping[str, Route], list[str]]]:
-        """Return the routes by method that match a whole path, with the values of their variables.
+        """Return the routes by method that match a full path, with the values of their variables.
 
         The best match is first. Raises `Refused` if the routes of the path's feature cannot be loaded.
         """
@@ -119,9 +122,7 @@ class RouteTable:
         self._load(prefix)
         if prefix in self._failed:
             name = self._owners[prefix].feature
-            raise Refused(
-                500, f"feature {name} cannot serve {prefix}; the log of the gateway has the details"
-            )
+            raise Refused(500, f"feature {name} cannot serve {prefix}; see the gateway log for details")
         matches: list[tuple[Mapping[str, Route], list[str]]] = []
         values: list[str] = []
         branch = self._tree
@@ -141,11 +142,11 @@ class RouteTable:
         """Return the values of a match by name."""
         return dict(zip(_VARIABLE.findall(full_path(route, self._root) or ""), values, strict=True))
 
-    def _claim(self, source: FeatureRoutes, prefix: str, taken: set[str]) -> None:
+    def _claim(self, source: FeatureRoutes, prefix: str, builtin_prefixes: set[str]) -> None:
         if not _PREFIX.fullmatch(prefix):
-            if self._root == V1:  # once, not in both tables
+            if self._root == V1:  # report it once, not in both tables
                 self._report(source, f"found the prefix {prefix!r}, expected /api/v1/NAME or /v1/NAME")
-        elif prefix in taken:
+        elif prefix in builtin_prefixes:
             self._report(source, f"{prefix} belongs to the gateway")
         elif prefix in self._owners:
             self._report(source, f"{prefix} belongs to feature {self._owners[prefix].feature}")

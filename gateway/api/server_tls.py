@@ -1,4 +1,4 @@
-"""TLS of a server on this machine. A new certificate holds from the next connection on."""
+"""The TLS context of a local server. A new certificate takes effect with the next connection."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _log = logging.getLogger("gateway.tls")
 
 
 class NoCertificate(GatewayError):
-    """There is none, or it cannot be used."""
+    """No usable certificate is available."""
 
 
 def _new_context() -> ssl.SSLContext:
@@ -30,39 +30,47 @@ def _new_context() -> ssl.SSLContext:
 
 
 class ServerTls:
-    """One context for all connections."""
+    """Manages a server's certificate and the TLS context that all its connections share."""
 
     def __init__(self, directory: Path) -> None:
-        """`directory`: where the server keeps its certificate."""
+        """`directory` is where the server stores its certificate."""
         self._directory: Final = directory
         self._names: tuple[str, ...] = ()
         self.context: Final = RenewableContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.current = _new_context()
         self.info: CertificateInfo | None = None
-        self.changed: Callable[[], None] = lambda: None  # there is another one
+        self.changed: Callable[[], None] = lambda: None  # called when the certificate has changed
 
     async def prepare(self, names: Iterable[str]) -> CertificateInfo:
-        """Have one for these names. Raises `NoCertificate`."""
+        """Load a certificate for these names, generating or renewing it if necessary.
+
+        Raises `NoCertificate`.
+        """
         self._names = tuple(names)
         return self._use(await self._ask("prepare"))
 
     async def install(self, certificate: bytes, key: bytes) -> CertificateInfo:
-        """The site's own, from now on. Raises `NoCertificate` with what is wrong with it."""
+        """Install and use the site's own certificate.
+
+        Raises `NoCertificate` with the reason if it is invalid.
+        """
         return self._use(await self._ask("install", certificate + b"\0" + key))
 
     async def remove_own(self) -> CertificateInfo:
-        """Back to a self-made one."""
+        """Remove the site's own certificate and switch back to a generated one."""
         return self._use(await self._ask("remove"))
 
     def authority(self) -> bytes | None:
-        """Who signed a self-made one; None where there is none."""
+        """Return the PEM certificate of the local CA that signs generated certificates, or None if there is
+        none.
+        """
         try:
             return (self._directory / AUTHORITY).read_bytes()
         except OSError:
             return None
 
-    async def _ask(self, what: str, data: bytes = b"") -> CertificateInfo:
-        command = python_command("-m", "gateway.api.certificates", what, str(self._directory), *self._names)
+    async def _ask(self, action: str, data: bytes = b"") -> CertificateInfo:
+        command = python_command("-m", "gateway.api.certificates", action, str(self._directory), *self._names)
         child = await run_child(command, data)
         if child.returncode:
             raise NoCertificate(child.stderr.decode(errors="replace").strip()[-500:])

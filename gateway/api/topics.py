@@ -14,14 +14,14 @@ from gateway.config.site import Site
 from gateway.pipeline.flow.uplink import CommandMessage
 
 Receive: TypeAlias = Callable[[CommandMessage], None]
-"""Handles a message, and calls its `acknowledge` once the broker may forget it."""
+"""Handles a message, and calls its `acknowledge` once the broker may discard it."""
 
 
 class UplinkTopics(msgspec.Struct, frozen=True, kw_only=True):
     """Topics of one uplink whose messages go to a feature instead of the command service."""
 
     uplink: str
-    filters: Mapping[str, int]  # to subscribe to, each with its QoS
+    filters: Mapping[str, int]  # topic filters to subscribe to, each with its QoS
     receiver: Callable[[Ports], Receive]  # called when the uplink is created; see `to_service`
     topics: Collection[str] = ()  # the exact topics to receive; only needed if a filter has wildcards
 
@@ -30,7 +30,10 @@ class ReceivesMessages(Protocol):
     """A service that subscribes to topics."""
 
     def hear(self, message: CommandMessage) -> None:
-        """As `Receive`. A retained message may arrive before `start` is called."""
+        """Handle a message, as described for `Receive`.
+
+        A retained message may arrive before `start` is called.
+        """
         ...
 
 
@@ -55,13 +58,14 @@ class FeatureTopics:
 
     def __init__(self, site: Site) -> None:
         self._entries: list[UplinkTopics] = []
-        self.errors: list[str] = []  # of features that fail to list their topics
+        self.errors: list[str] = []  # errors of features that failed to list their topics
         for feature in features().usable:
             reference = feature.declared.topics
             if reference and not site.sections.isdisjoint(feature.declared.sections):
-                where = f"feature {feature.name}: {reference}"
+                label = f"feature {feature.name}: {reference}"
                 try:
-                    self._entries += loaded(where, lambda: _checked(feature.load(reference)(site)))  # noqa: B023 - called at once
+                    # called at once
+                    self._entries += loaded(label, lambda: _checked(feature.load(reference)(site)))  # noqa: B023
                 except PluginFault as error:
                     self.errors.append(str(error))
 

@@ -22,12 +22,12 @@ _log = logging.getLogger("gateway.api")
 
 
 class Pending:
-    """A response that comes later, on the event loop."""
+    """A response that is delivered later, on the event loop."""
 
     def __init__(self, *, is_brief: bool = False, give_up: Callable[[], object] = lambda: None) -> None:
         """With `is_brief`, a client that has closed its sending side still gets the response."""
         self.is_brief: Final = is_brief
-        self.give_up: Final = give_up  # called when the client has left
+        self.give_up: Final = give_up  # called when the client has disconnected
         self._send: Callable[[Answer], None] | None = None
         self._response: Answer | None = None
 
@@ -39,7 +39,7 @@ class Pending:
             self._send(response)
 
     def then(self, send: Callable[[Answer], None]) -> None:
-        """Call `send` with the response, at once if it is there already."""
+        """Call `send` with the response, immediately if it is already available."""
         self._send = send
         if self._response is not None:
             send(self._response)
@@ -85,7 +85,7 @@ class V1Router:
             return self._error(error, request)
 
     def finish_upload(self, upload: Upload, request: Request) -> Pending:
-        """Return the response to an upload whose last piece has arrived."""
+        """Return the pending response to an upload whose last chunk has arrived."""
         pending = Pending(give_up=upload.abort)
         self._launch("request", self._respond(upload.finish(), request, pending))
         return pending
@@ -151,11 +151,11 @@ class V1Router:
     def _error(self, error: BaseException, request: Request) -> Answer:
         if isinstance(error, Refused):
             return error.v1_answer()
-        where = {"path": request.path}
+        log_fields = {"path": request.path}
         if feature := self.table.feature_of(request.path):
-            where["feature"] = feature
-        _log.error("cannot answer a request", extra=where, exc_info=error)
-        return Refused(500, f"{request.path} failed; the log of the gateway has the details").v1_answer()
+            log_fields["feature"] = feature
+        _log.error("request failed", extra=log_fields, exc_info=error)
+        return Refused(500, f"{request.path} failed; see the gateway log for details").v1_answer()
 
 
 def _methods_of(route: Route) -> tuple[str, ...]:
@@ -163,11 +163,11 @@ def _methods_of(route: Route) -> tuple[str, ...]:
 
 
 def _explain(request: Request, at_path: list[Route]) -> Refused:
-    """Return why none of the routes at a path serves the request."""
+    """Return the error for a request that none of the routes at its path serves."""
     if not at_path:
         return not_served(request)
     if any(request.method in _methods_of(route) and Listener.SOCKET in route.served for route in at_path):
-        return Refused(403, f"{request.path} is served on the socket `control` in the state directory")
+        return Refused(403, f"{request.path} is only served on the socket `control` in the state directory")
     expected = " or ".join(route.method for route in at_path)
     allowed = ", ".join(method for route in at_path for method in _methods_of(route))
-    return not_allowed(f"{request.method} is not served here, expected {expected}", allowed)
+    return not_allowed(f"{request.method} is not allowed here, expected {expected}", allowed)

@@ -44,7 +44,7 @@ def connected_ns(scope: Scope) -> int:
 
 
 class Server(Protocol):
-    """What a connection needs of its server. `WebServer` implements it."""
+    """The interface that a connection needs from its server. `WebServer` implements it."""
 
     tls: ssl.SSLContext | None
     uvicorn: uvicorn.Server
@@ -56,14 +56,14 @@ class Server(Protocol):
         """Log a warning once per peer."""
 
     def evict(self, connection: WebConnection | None) -> None:
-        """Close a connection that a table has chosen, if any."""
+        """Close the connection that a table has chosen for eviction, if any."""
 
     def forget(self, connection: WebConnection) -> None:
-        """Free the place of a connection that has ended."""
+        """Release the slot of a connection that has closed."""
 
 
 class WebConnection(asyncio.Protocol):
-    """Stands between the transport and uvicorn's HTTP or WebSocket protocol."""
+    """A protocol layer between the transport and uvicorn's HTTP or WebSocket protocol."""
 
     def __init__(self, server: Server, accepted: socket.socket, host: str) -> None:
         self.host: Final = host
@@ -77,8 +77,9 @@ class WebConnection(asyncio.Protocol):
         self._is_aborted = False
         self._is_established = False
         self._anonymous_bytes = 0
-        self._requests = 0  # in progress; a pipelined one may begin before the previous one has returned
-        self._authenticated = 0  # of those
+        # requests in progress; a pipelined one may start before the previous one has returned
+        self._requests = 0
+        self._authenticated = 0  # authenticated requests in progress
 
     async def open(self) -> None:
         """Attach the socket to the event loop, with a TLS handshake if the server has TLS."""
@@ -94,16 +95,16 @@ class WebConnection(asyncio.Protocol):
             self._socket.close()
             self._server.forget(self)
             if not self._is_aborted:
-                self._server.warn(self.host, "a TLS handshake failed", str(error) or type(error).__name__)
+                self._server.warn(self.host, "TLS handshake failed", str(error) or type(error).__name__)
 
     def abort(self) -> None:
-        """Close the connection at once, also during the handshake."""
+        """Close the connection immediately, even during the handshake."""
         self._is_aborted = True
         self._server.forget(self)
         if self._transport is not None:
             self._transport.abort()
         else:
-            with contextlib.suppress(OSError):  # it is closed already
+            with contextlib.suppress(OSError):  # it is already closed
                 self._socket.shutdown(socket.SHUT_RDWR)
 
     @contextlib.contextmanager
@@ -140,7 +141,7 @@ class WebConnection(asyncio.Protocol):
         if not self._is_established:
             self._anonymous_bytes += len(data)
             if self._anonymous_bytes > BUFFERING_BYTES:
-                # Later, so that the application can first authenticate a request that has just arrived.
+                # Deferred, so that the application can first authenticate a request that has just arrived.
                 asyncio.get_running_loop().call_soon(self._count_as_buffering)
         if self._requests and not self._authenticated:
             self._update()
@@ -162,7 +163,7 @@ class WebConnection(asyncio.Protocol):
         self._server.forget(self)
         protocol.connection_lost(error)
 
-    # Inside
+    # Internals
 
     def _authenticate(self) -> None:
         server = self._server
@@ -205,7 +206,7 @@ class WebConnection(asyncio.Protocol):
             self._server.evict(buffering.admit(self, self.host, time.monotonic_ns()).evicted)
 
     def _upgraded(self) -> None:
-        """Stay in front of the WebSocket protocol that uvicorn has put on the transport."""
+        """Reinsert this layer in front of the WebSocket protocol that uvicorn has set on the transport."""
         assert self._transport is not None
         self._protocol, self._http = cast("asyncio.Protocol", self._transport.get_protocol()), None
         self._transport.set_protocol(self)
@@ -239,8 +240,8 @@ class _Http(LingeringHttp):
 
     def send_400_response(self, msg: str) -> None:
         if (cycle := self.last_cycle()) is not None and not cycle.response_complete:
-            cycle.disconnected = True  # the body is malformed; the application must not answer as well
+            cycle.disconnected = True  # the body is malformed; the application must not respond as well
         try:
             super().send_400_response(msg)
-        except h11.LocalProtocolError:  # a response has begun, or the request was HEAD
+        except h11.LocalProtocolError:  # a response has started, or the request was HEAD
             self.transport.close()

@@ -24,17 +24,17 @@ from gateway.core.admission import ConnectionTable
 from gateway.core.components import ListenerLoad
 from gateway.core.peer_log import PeerLog
 
-STOP_S: Final = 2  # for requests in progress
+STOP_S: Final = 2  # shutdown timeout for requests in progress
 BACKLOG: Final = 1024
-REPORT_S: Final = 1.0  # between two reports of a full server
+REPORT_S: Final = 1.0  # minimum interval between load reports of a full server
 _ACCEPTS_PER_TURN: Final = 8  # choosing a connection to evict takes up to a millisecond
-_EXHAUSTED_WAIT_S: Final = 0.5  # without file descriptors
+_EXHAUSTED_WAIT_S: Final = 0.5  # retry delay when file descriptors are exhausted
 _UNAVAILABLE: Final = (
     b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 )
 # Limit (HTTP servers): Connections to the console or the platform that have sent more than 16 KiB, or do not
 # read a response, before they authenticate.
-# Beyond: The oldest of the peer that holds most is closed.
+# Beyond: The oldest connection of the peer that has the most is closed.
 BUFFERING_MAX: Final = 64
 
 
@@ -42,11 +42,11 @@ class WebLimits(msgspec.Struct, frozen=True, kw_only=True):
     """The limits that differ between servers."""
 
     connections: int
-    requests: int  # authenticated ones in progress; further requests get 503
+    requests: int  # authenticated requests in progress; further requests get 503
 
 
 class WebServer:
-    """Call `serve` once. It returns after `stop`."""
+    """A web server for one ASGI application. Call `serve` once; it returns after `stop`."""
 
     def __init__(
         self,
@@ -58,11 +58,14 @@ class WebServer:
         load_changed: Callable[[], None] = lambda: None,
         **options: Any,
     ) -> None:
-        """`load_changed()` is called while the server is full and when that ends. `options` go to uvicorn."""
+        """`load_changed()` is called while the server is full and when it no longer is.
+
+        `options` are passed to uvicorn.
+        """
         self.tls = tls
         self.table = ConnectionTable[WebConnection](limits.connections)
         self.buffering = ConnectionTable[WebConnection](BUFFERING_MAX)
-        self.requests = 0  # authenticated ones in progress
+        self.requests = 0  # authenticated requests in progress
         self._app: Final = app
         self._limits: Final = limits
         self._log: Final = log
@@ -103,7 +106,7 @@ class WebServer:
             await asyncio.gather(*self._opening)
 
     def stop(self) -> None:
-        """Accept no more connections, and give requests in progress `STOP_S` to end."""
+        """Stop accepting connections, and give requests in progress `STOP_S` to finish."""
         self.uvicorn.should_exit = True
         listener, self._listener = self._listener, None
         if listener is not None:
@@ -116,28 +119,28 @@ class WebServer:
             connection.abort()
 
     def load(self) -> ListenerLoad:
-        """Return how full the server is, for the health model."""
+        """Return the server's connection load, for the health model."""
         table = self.table
         turned_away = table.refused + table.evicted + self.buffering.evicted + self._refused_requests
         return ListenerLoad(connections=len(table), limit=table.connections_max, turned_away=turned_away)
 
-    # For connections
+    # Called by connections
 
     def warn(self, host: str, message: str, reason: str = "") -> None:
-        """Log a warning once per peer. `message` contains nothing that the peer chose."""
+        """Log a warning once per peer. `message` must not contain peer-controlled text."""
         if self._peer_log.is_due(host, message, time.monotonic_ns()):
             facts = {"peer": host, "reason": reason} if reason else {"peer": host}
             self._log.warning("%s (logged once for this peer)", message, extra=facts)
 
     def evict(self, connection: WebConnection | None) -> None:
-        """Close a connection that a table has chosen, if any."""
+        """Close the connection that a table has chosen for eviction, if any."""
         if connection is not None:
-            self.warn(connection.host, "a connection is closed to make room")
+            self.warn(connection.host, "connection evicted to free a slot")
             connection.abort()
             self._report_soon()
 
     def forget(self, connection: WebConnection) -> None:
-        """Free the place of a connection that has ended."""
+        """Release the slot of a connection that has closed."""
         self.table.remove(connection)
         self.buffering.remove(connection)
         if self._was_full:
@@ -155,7 +158,7 @@ class WebServer:
             except (BlockingIOError, ConnectionAbortedError):
                 return
             except OSError as error:
-                self.warn("", "connections cannot be accepted", str(error))
+                self.warn("", "cannot accept connections", str(error))
                 self._refused_requests += 1
                 self._report_soon()
                 loop = asyncio.get_running_loop()
@@ -172,8 +175,8 @@ class WebServer:
         if len(self.table) >= self.table.connections_max:
             self._report_soon()
         if decision.refusal:
-            self.warn(host, "a connection is refused", decision.refusal)
-            with accepted, contextlib.suppress(OSError):  # the peer may be gone already
+            self.warn(host, "connection refused", decision.refusal)
+            with accepted, contextlib.suppress(OSError):  # the peer may already have disconnected
                 if self.tls is None:
                     accepted.send(_UNAVAILABLE)
             return
@@ -196,7 +199,7 @@ class WebServer:
         connection: WebConnection = scope["state"][CONNECTION]
         if scope["type"] == "http" and self.requests >= self._limits.requests:
             self._refused_requests += 1
-            self.warn(connection.host, "a request is refused", f"{self.requests} are in progress")
+            self.warn(connection.host, "request rejected", f"{self.requests} requests are in progress")
             self._report_soon()
             headers = [(b"retry-after", b"1"), (b"content-length", b"0"), (b"connection", b"close")]
             await send({"type": "http.response.start", "status": 503, "headers": headers})

@@ -1,5 +1,6 @@
-"""The command `gateway`: its entry point, and the commands that belong to no feature or driver.
+"""The `gateway` command: its entry point, and the subcommands that belong to no feature or driver.
 
-Start with `command_table`, which finds each command. A command is one module, with slow imports inside its
-functions, because `gateway --help` imports them all. Features add to them through `gateway.terminal.hooks`.
+Start with `command_table`, which finds each command. Each command is one module, with slow imports inside its
+functions, because `gateway --help` imports them all. Features extend the commands through
+`gateway.terminal.hooks`.
 """

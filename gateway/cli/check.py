@@ -1,4 +1,4 @@
-"""`gateway check`: the errors and warnings of a configuration."""
+"""`gateway check`: reports the errors and warnings of a configuration."""
 
 from __future__ import annotations
 
@@ -17,12 +17,13 @@ if TYPE_CHECKING:
     from gateway.config.site import Site
 
 
-@click.command(short_help="Report all errors of a configuration, with file and line.")
+@click.command(short_help="Check a configuration for errors.")
 @config_argument
 def check(config: Path) -> None:
-    """Report all errors of the configuration in DIR, with file, line and column. Opens no connection.
+    """Check the configuration in DIR for errors.
 
-    The exit code is 78 if there are errors.
+    Reports all errors with file, line and column, without opening any connection. The exit code is 78 if
+    there are errors.
     """
     from gateway.config.found_tags import origins
     from gateway.config.load import ConfigErrors
@@ -49,8 +50,8 @@ def check(config: Path) -> None:
             for name, uplink in compiled.uplinks.items():
                 if isinstance(uplink, HasRemark) and (remark := uplink.remark()):
                     notes.append(f"uplink {name}: {remark} (note)")
-        except ConfigErrors as found:
-            errors += found.errors
+        except ConfigErrors as config_errors:
+            errors += config_errors.errors
     if report.site is not None:
         warnings += report.site.located(open_doors(report.site))
         site, state = report.site, usual_state(config)
@@ -69,7 +70,7 @@ def check(config: Path) -> None:
 
 
 def summary(site: Site) -> str:
-    """Return a line such as `1 link, 3 devices, 28 tags, 2 publish rules`. Counts of 0 are left out."""
+    """Return a line such as `1 link, 3 devices, 28 tags, 2 publish rules`. Counts of 0 are omitted."""
     from gateway.core.point import INNER
 
     devices = [device for device in site.devices.values() if not device.name.startswith(INNER)]
@@ -84,4 +85,4 @@ def summary(site: Site) -> str:
     )
     parts = [counted(count, name) for count, name in counts if count]
     parts += collect(lambda hooks: hooks.remarks(site))
-    return ", ".join(parts) or "nothing to do yet"
+    return ", ".join(parts) or "nothing is configured yet"

@@ -1,4 +1,4 @@
-"""The commands of `gateway`: its own, those of features and those of drivers, each imported on demand."""
+"""The commands of `gateway`: built-in ones and those of features and drivers, each imported on demand."""
 
 from __future__ import annotations
 
@@ -51,12 +51,16 @@ class FeatureCommands(NamedTuple):
     """The commands that features declare. A name is `COMMAND`, or `GROUP COMMAND`."""
 
     owners: Mapping[str, InstalledFeature]
-    unusable: Mapping[str, str]  # why the command's feature cannot be used
-    faults: tuple[tuple[str, str], ...]  # name and message: clashes, and unusable features of other packages
+    unusable: Mapping[str, str]  # command name → why its feature cannot be used
+    # (name, message) for name conflicts and unusable third-party features
+    faults: tuple[tuple[str, str], ...]
 
 
 def feature_commands() -> FeatureCommands:
-    """Assign each name to one feature. The gateway, its drivers and its shipped features come first."""
+    """Assign each command name to one feature.
+
+    The gateway, its drivers and its built-in features take precedence.
+    """
     from drivers.kinds import SHIPPED_DRIVERS
     from gateway.config.features import features
     from gateway.shipped_features import SHIPPED_COMMANDS
@@ -71,37 +75,37 @@ def feature_commands() -> FeatureCommands:
         if shipped in installed.unusable:
             unusable |= dict.fromkeys(names, installed.unusable[shipped])
     owners = {}
-    faults = [(name, reason) for name, reason in installed.unusable.items() if name not in SHIPPED_COMMANDS]
+    errors = [(name, reason) for name, reason in installed.unusable.items() if name not in SHIPPED_COMMANDS]
     for feature in installed.usable:
         for name in feature.declared.commands:
             holder = holders.setdefault(name, f"feature {feature.name}")
             if holder == f"feature {feature.name}":
                 owners[name] = feature
             else:
-                faults.append((name, _clash(feature, name, holder)))
-    return FeatureCommands(owners, unusable, tuple(faults))
+                errors.append((name, _clash(feature, name, holder)))
+    return FeatureCommands(owners, unusable, tuple(errors))
 
 
 def _clash(feature: InstalledFeature, name: str, holder: str) -> str:
-    return f"feature {feature.name} has the command '{name}', which belongs to {holder}"
+    return f"feature {feature.name} declares the command '{name}', which belongs to {holder}"
 
 
 def _load_feature_command(name: str) -> click.Command:
-    """Import a feature's command, or return one that reports why that failed."""
+    """Import a feature's command, or return a placeholder command that reports why the import failed."""
     from gateway.config.packages import PluginFault, loaded
 
     declared, last_word = feature_commands(), name.rpartition(" ")[2]
     if name in declared.unusable:
         return UnavailableCommand(last_word, PluginFault(declared.unusable[name]))
     feature = declared.owners[name]
-    where = f"the command '{name}' of feature {feature.name}"
+    label = f"the command '{name}' of feature {feature.name}"
     try:
-        command = loaded(where, lambda: feature.load(feature.declared.commands[name].reference))
-    except PluginFault as fault:
-        return UnavailableCommand(last_word, fault)
+        command = loaded(label, lambda: feature.load(feature.declared.commands[name].reference))
+    except PluginFault as error:
+        return UnavailableCommand(last_word, error)
     if not isinstance(command, click.Command):
-        wrong = f"{where} is of type {type(command).__name__}, expected a command of click"
-        return UnavailableCommand(last_word, PluginFault(wrong))
+        message = f"{label} is of type {type(command).__name__}, expected a click command"
+        return UnavailableCommand(last_word, PluginFault(message))
     return command
 
 
@@ -116,7 +120,9 @@ def _feature_names(group: str) -> dict[str, str]:
     """Return the full name of each feature command in `group`, by its last word. "" is the top level."""
     declared = feature_commands()
     names = (name.rpartition(" ") for name in (*declared.owners, *declared.unusable))
-    return {word: f"{parent}{space}{word}" for parent, space, word in names if parent == group}
+    return {
+        subcommand: f"{parent}{space}{subcommand}" for parent, space, subcommand in names if parent == group
+    }
 
 
 class CommandTable(MutableMapping[str, click.Command]):
@@ -137,9 +143,9 @@ class CommandTable(MutableMapping[str, click.Command]):
 
             command = Commands("command")[name]
         if isinstance(command, click.Group):
-            for word, full_name in _feature_names(name).items():
-                if word not in command.list_commands(click.Context(command)):
-                    command.add_command(_load_feature_command(full_name), word)
+            for subcommand, full_name in _feature_names(name).items():
+                if subcommand not in command.list_commands(click.Context(command)):
+                    command.add_command(_load_feature_command(full_name), subcommand)
         return command
 
     def __setitem__(self, name: str, command: click.Command) -> None:
@@ -171,35 +177,41 @@ def _heading(name: str) -> Heading:
 
 
 def _subcommand_faults(table: Mapping[str, click.Command]) -> Iterator[tuple[str, str]]:
-    """Yield each `GROUP COMMAND` of a feature that its group does not run, with the reason."""
+    """Yield the name and the reason for each `GROUP COMMAND` of a feature that is not available
+    in its group.
+    """
     for name, feature in feature_commands().owners.items():
-        parent, _, word = name.rpartition(" ")
+        parent, _, subcommand = name.rpartition(" ")
         if not parent:
             continue
         group, command = table.get(parent), _load_feature_command(name)
         if isinstance(command, UnavailableCommand):
             yield name, str(command.fault)
         elif not isinstance(group, click.Group):
-            yield name, f"feature {feature.name} has the command '{name}', but '{parent}' is no group"
-        elif group.get_command(click.Context(group), word) is not command:
+            yield (
+                name,
+                f"feature {feature.name} declares the command '{name}', but '{parent}' is not a "
+                "command group",
+            )
+        elif group.get_command(click.Context(group), subcommand) is not command:
             yield name, _clash(feature, name, f"the group '{parent}'")
 
 
 class GatewayGroup(click.Group):
-    """Lists the commands under headings, with their whole summaries."""
+    """A command group whose help lists the commands under headings, with untruncated summaries."""
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write a section for each heading, and one for the commands that cannot be used."""
         sections: dict[str, list[tuple[str, str]]] = {heading: [] for heading in get_args(Heading)}
-        faults = [*feature_commands().faults, *_subcommand_faults(self.commands)]
+        errors = [*feature_commands().faults, *_subcommand_faults(self.commands)]
         for name in self.list_commands(ctx):
             command = self.commands[name]
             if isinstance(command, UnavailableCommand):
-                faults.append((name, str(command.fault)))
+                errors.append((name, str(command.fault)))
             elif not command.hidden:
                 summary = command.get_short_help_str(limit=len(command.help or ""))
                 sections.setdefault(_heading(name), []).append((name, summary))
-        sections[_NOT_AVAILABLE] = sorted(faults)
+        sections[_NOT_AVAILABLE] = sorted(errors)
         width = max(len(name) for rows in sections.values() for name, _ in rows)
         for heading, rows in sections.items():
             if rows:

@@ -1,4 +1,7 @@
-"""`gateway console`: the web pages of a gateway, in a process of its own; `code`: its first administrator."""
+"""`gateway console`: serves the web console in a separate process.
+
+`code` prints the setup code for the first administrator.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +18,15 @@ from gateway.terminal.text import echo
 
 
 @click.group(invoke_without_command=True, short_help="Serve the web console of a gateway.")
-@click.option("--listen", default="", metavar="ADDRESS:PORT", help="Default: as the configuration says.")
+@click.option(
+    "--listen", default="", metavar="ADDRESS:PORT", help="Listen address. Default: from the configuration."
+)
 @state_option()
 @click.pass_context
 def console(context: click.Context, listen: str, state: Path | None) -> None:
-    """Serve the web console of the gateway that runs on this machine.
+    """Serve the web console of the local gateway.
 
-    `console: {listen: …}` in the gateway's configuration says where.
+    The listen address is `console: {listen: …}` in the gateway's configuration.
     """
     if context.invoked_subcommand is not None:
         return
@@ -33,26 +38,29 @@ def console(context: click.Context, listen: str, state: Path | None) -> None:
     run_process(lambda: ConsoleServer(socket, files=console_files(socket), listen=listen).run())
 
 
-@console.command(short_help="Print the code for the first administrator.")
+@console.command(short_help="Print the setup code for the first administrator.")
 @state_option()
 @click.pass_context
 def code(context: click.Context, state: Path | None) -> None:
-    """Print a code with which the first administrator comes in. It holds for a quarter of an hour, once."""
+    """Print the setup code for the first administrator.
+
+    The code is valid for 15 minutes and can be used once.
+    """
     from gateway.api.users.first_code import MINUTES, FirstCode
     from gateway.api.users.store import UserStore, is_administrator
     from gateway.terminal.http_client import usual_state
 
-    above = context.parent.params["state"] if context.parent is not None else None
-    found = state or above or usual_state()
-    if not found.is_dir():
-        raise GatewayError(f"found no state directory at {found}: no gateway has run here yet")
-    names = [name for name, user in UserStore(found).read().items() if is_administrator(user)]
+    parent_state = context.parent.params["state"] if context.parent is not None else None
+    state_dir = state or parent_state or usual_state()
+    if not state_dir.is_dir():
+        raise GatewayError(f"found no state directory at {state_dir}: no gateway has run here yet")
+    names = [name for name, user in UserStore(state_dir).read().items() if is_administrator(user)]
     if names:
         raise GatewayError(
-            f"{', '.join(sorted(names)[:10])} can administer this gateway already. A forgotten password:"
-            " sudo gateway user password NAME"
+            f"this gateway already has administrators: {', '.join(sorted(names)[:10])}. To reset a forgotten "
+            "password: sudo gateway user password NAME"
         )
-    with written_down(found, "make-code", "first administrator"):
-        made = FirstCode(found).make()
-    echo(f"{made}")
-    echo(f"Type it on the console's first page within {MINUTES} minutes.")
+    with written_down(state_dir, "make-code", "first administrator"):
+        setup_code = FirstCode(state_dir).make()
+    echo(f"{setup_code}")
+    echo(f"Enter it on the console's start page within {MINUTES} minutes.")

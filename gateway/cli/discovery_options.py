@@ -1,6 +1,6 @@
-"""Prints what can be scanned and imported here, as the JSON of `Discovery`.
+"""Prints the available scanners and import formats as a `Discovery` object in JSON.
 
-This loads the tools of every driver, so the management API runs it as a process of its own.
+This loads the tools of every driver, so the management API runs it in a separate process.
 """
 
 from __future__ import annotations
@@ -19,7 +19,9 @@ from gateway.terminal.options import PlaceOption
 
 
 def discovery() -> Discovery:
-    """What the drivers of this installation bring. One that cannot be loaded brings nothing."""
+    """Return the scanners and import formats of the installed drivers, skipping drivers that cannot be
+    loaded.
+    """
 
     scans: list[Tool] = []
     imports: dict[str, Tool] = {}
@@ -35,34 +37,34 @@ def discovery() -> Discovery:
             formats = part_of(kind, lambda plugin: tuple(plugin.import_formats()))
         except PluginFault:
             continue
-        for one in formats:
-            known = Tool(
-                name=one.name,
-                note=one.note,
-                asks_device=one.asks_device,
-                options=tuple(_options(one.options)),
+        for import_format in formats:
+            tool = Tool(
+                name=import_format.name,
+                note=import_format.note,
+                asks_device=import_format.asks_device,
+                options=tuple(_options(import_format.options)),
             )
-            imports.setdefault(one.name, known)
+            imports.setdefault(import_format.name, tool)
     return Discovery(scans=tuple(scans), imports=tuple(imports.values()))
 
 
 def _options(parameters: Iterable[click.Parameter]) -> Iterator[ToolOption]:
-    """Without those that name a file on the machine."""
+    """Yield a description of each option, except flags and options that name a local file."""
 
-    for one in parameters:
-        if not isinstance(one, click.Option) or isinstance(one.type, click.Path) or one.is_flag:
+    for option in parameters:
+        if not isinstance(option, click.Option) or isinstance(option.type, click.Path) or option.is_flag:
             continue
-        kind, default = one.type, one.default
+        kind, default = option.type, option.default
         is_range = isinstance(kind, click.IntRange)
         yield ToolOption(
-            name=one.opts[0].lstrip("-"),
-            help=one.help or "",
+            name=option.opts[0].lstrip("-"),
+            help=option.help or "",
             values=tuple(map(str, kind.choices)) if isinstance(kind, click.Choice) else (),
-            low=_whole(kind.min) if is_range else None,  # type: ignore[attr-defined]  # of an IntRange
+            low=_whole(kind.min) if is_range else None,  # type: ignore[attr-defined]  # `kind` is an IntRange
             high=_whole(kind.max) if is_range else None,  # type: ignore[attr-defined]  # as above
             default=str(default) if _is_told(default) else "",
-            is_list=one.multiple,
-            says_where=isinstance(one, PlaceOption),
+            is_list=option.multiple,
+            says_where=isinstance(option, PlaceOption),
         )
 
 
@@ -71,7 +73,9 @@ def _whole(number: float | None) -> int | None:
 
 
 def _is_told(default: Any) -> bool:
-    """click 8.3 has an object of its own for an option without one."""
+    """Return whether an option has a real default. click 8.3 uses a sentinel object for
+    options without one.
+    """
     return isinstance(default, str | int | float) and default != ""
 
 

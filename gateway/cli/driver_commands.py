@@ -1,7 +1,7 @@
-"""The commands that drivers bring, each imported when it is asked for.
+"""The commands that drivers provide, each imported on demand.
 
-`gateway probe KIND`, `gateway scan KIND` and `gateway simulate KIND` are one command of many drivers;
-`gateway KIND` is what a driver has besides. One that cannot be loaded says why; the others work.
+`gateway probe KIND`, `gateway scan KIND` and `gateway simulate KIND` are shared by many drivers; `gateway
+KIND` holds a driver's other commands. A driver that cannot be loaded reports why, and the others still work.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Commands(MutableMapping[str, click.Command]):
 
 
 def _command_of(kind: str, part: str) -> click.Command:
-    """A driver's command. Raises KeyError where it has none."""
+    """Return a driver's command. Raise `KeyError` if it has none."""
     from drivers.kinds import SHIPPED_DRIVERS
     from gateway.config.packages import PluginFault
     from gateway.pipeline.plan.plugins import driver_names, part_of
@@ -51,19 +51,19 @@ def _command_of(kind: str, part: str) -> click.Command:
     if kind not in {*SHIPPED_DRIVERS, *driver_names()}:
         raise KeyError(kind)
     try:
-        found: object = part_of(kind, lambda plugin: getattr(plugin, part)())
-    except PluginFault as fault:
-        return UnavailableCommand(kind, fault)
-    if found is None:
+        command: object = part_of(kind, lambda plugin: getattr(plugin, part)())
+    except PluginFault as error:
+        return UnavailableCommand(kind, error)
+    if command is None:
         raise KeyError(kind)
-    if not isinstance(found, click.Command):
-        wrong = f"its {part}() gives {type(found).__name__}, expected a command of click"
-        return UnavailableCommand(kind, PluginFault(f"driver {kind} cannot be used: {wrong}"))
-    return found
+    if not isinstance(command, click.Command):
+        reason = f"its {part}() returns {type(command).__name__}, expected a click command"
+        return UnavailableCommand(kind, PluginFault(f"driver {kind} cannot be used: {reason}"))
+    return command
 
 
 class CommandByKind(click.Command):
-    """The command of one driver, unless the first word is the kind of another one."""
+    """A command that runs the default driver's command, unless the first argument names another driver."""
 
     commands: Mapping[str, click.Command]
     default: str
@@ -71,12 +71,13 @@ class CommandByKind(click.Command):
     def make_context(
         self, info_name: str | None, args: list[str], parent: click.Context | None = None, **extra: Any
     ) -> click.Context:
-        """As click does for the command that is meant."""
+        """Create the context of the driver command that the arguments select."""
         from gateway.pipeline.plan.plugins import driver_names
 
         kind = args[0] if args else ""
         is_driver = kind in driver_names()
-        is_directory = is_driver and Path(kind).exists()  # of a configuration, for the default driver
+        # then it is a configuration directory for the default driver
+        is_directory = is_driver and Path(kind).exists()
         command = None if kind == self.default and is_directory else self.commands.get(kind)
         if command is not None:
             return command.make_context(f"{info_name} {kind}", args[1:], parent=parent, **extra)
@@ -86,29 +87,29 @@ class CommandByKind(click.Command):
 
 
 def probe() -> click.Command:
-    """`gateway probe`."""
+    """Build the `gateway probe` command."""
     from drivers.kinds import DEFAULT_DRIVER
 
     commands = Commands("probe")
     default = commands[DEFAULT_DRIVER]
     others = ", ".join(f"gateway probe {kind} --help" for kind in commands if kind != DEFAULT_DRIVER)
-    found = CommandByKind(
+    command = CommandByKind(
         "probe",
         callback=default.callback,
         params=default.params,
         help=default.help,
-        epilog=others and f"Others: {others}",
+        epilog=others and f"Other drivers: {others}",
         context_settings=default.context_settings,
     )
-    found.commands, found.default = commands, DEFAULT_DRIVER
-    return found
+    command.commands, command.default = commands, DEFAULT_DRIVER
+    return command
 
 
 scan: Final = click.Group(
-    "scan", commands=Commands("scan"), help="Find devices and their addresses, without writing anything."
+    "scan", commands=Commands("scan"), help="Find devices and their addresses (read-only)."
 )
 simulate: Final = click.Group(
     "simulate",
     commands=Commands("simulate"),
-    help="Simulate devices, for trials and tests.",
+    help="Simulate devices for evaluation and tests.",
 )

@@ -1,4 +1,4 @@
-"""`gateway frames`: the decoded traffic of a link of a running gateway."""
+"""`gateway frames`: prints the decoded traffic of a link of a running gateway."""
 
 from __future__ import annotations
 
@@ -20,18 +20,22 @@ _SIGNS: Final = {"sent": ">", "received": "<", "fault": "!"}
 
 @click.command(short_help="Print the traffic of a link.")
 @click.argument("link")
-@click.option("--for", "duration", default="60s", show_default=True, help="How long, at most 10m.")
-@click.option("--hex", "with_hex", is_flag=True, help="Add the bytes of each frame.")
+@click.option("--for", "duration", default="60s", show_default=True, help="How long to capture, at most 10m.")
+@click.option("--hex", "with_hex", is_flag=True, help="Also print the bytes of each frame.")
 @url_option
-def frames(link: str, duration: str, with_hex: bool, url: str) -> None:  # noqa: FBT001 - as click hands it over
-    """Print the traffic of LINK of a running gateway in words, until Ctrl-C."""
+def frames(link: str, duration: str, with_hex: bool, url: str) -> None:  # noqa: FBT001 - a click flag
+    """Print the decoded traffic of LINK until Ctrl-C.
+
+    The gateway must be running.
+    """
     raise SystemExit(show_frames(link, for_s=parse_duration_ns(duration) / 1e9, with_hex=with_hex, url=url))
 
 
 def show_frames(link: str, *, for_s: float, with_hex: bool, url: str) -> int:
-    """Print frames as they come until the time is over, Ctrl-C or SIGTERM. Returns the exit code.
+    """Print frames as they arrive until the time is up, Ctrl-C or SIGTERM. Return the exit code.
 
-    Raises `LinkError` when nothing listens at `url`, `NotAGateway` when it refuses, as for an unknown link.
+    Raises `LinkError` if nothing is listening at `url`, and `NotAGateway` if the request is rejected, as for
+    an unknown link.
     """
     from gateway.terminal.gateway_client import GatewayClient
     from gateway.terminal.watch import interrupted_by_sigterm
@@ -53,12 +57,12 @@ def show_frames(link: str, *, for_s: float, with_hex: bool, url: str) -> int:
     return 0
 
 
-def _print(answer: Frames, since: int, *, with_hex: bool) -> int:
-    if answer.missed:
-        echo(f"… {answer.missed} frames came too fast to be shown")
-    for frame in answer.frames:
+def _print(response: Frames, since: int, *, with_hex: bool) -> int:
+    if response.missed:
+        echo(f"… {response.missed} frames skipped: they arrived too fast")
+    for frame in response.frames:
         echo(_line(frame, with_hex=with_hex))
-    return answer.frames[-1].number if answer.frames else since
+    return response.frames[-1].number if response.frames else since
 
 
 def _line(frame: FrameView, *, with_hex: bool) -> str:

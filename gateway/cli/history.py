@@ -1,4 +1,4 @@
-"""`gateway history`: past values, from the running gateway or from a journal on disk."""
+"""`gateway history`: shows past values from the running gateway or from a journal on disk."""
 
 from __future__ import annotations
 
@@ -25,41 +25,45 @@ if TYPE_CHECKING:
     from gateway.pipeline.journal.historian import Pages
     from gateway.pipeline.views.history import HistoryAnswer
 
-ANSWER_TIMEOUT_S: Final = 40.0  # longer than the gateway takes at most for a page
+ANSWER_TIMEOUT_S: Final = 40.0  # longer than the gateway's maximum time for one page
 TABLE_ROWS_MAX: Final = 1000
 
 
-@click.command(short_help="Show past values, or aggregates.")
+@click.command(short_help="Show past values or aggregates.")
 @click.argument("tags", metavar="TAG...", nargs=-1, required=True)
-@click.option("--from", "begin", default="-1h", show_default=True, help="Start: -2h, 2026-05-01, RFC 3339 …")
-@click.option("--to", "end", default="now", show_default=True, help="End, not included.")
+@click.option(
+    "--from", "begin", default="-1h", show_default=True, help="Start time: -2h, 2026-05-01, RFC 3339 …"
+)
+@click.option("--to", "end", default="now", show_default=True, help="End time (exclusive).")
 @click.option(
     "--every",
     metavar="DURATION",
     default="",
-    help="Show aggregates over spans: 1m, 8h, day, week, month, year.",
+    help="Show aggregates per period: 1m, 8h, day, week, month, year.",
 )
 @click.option(
     "--offset",
     metavar="DURATION",
     default="",
-    help="With --every: start the spans later, such as 6h for shifts from 06:00.",
+    help="With --every: shift the start of the periods, such as 6h for shifts that start at 06:00.",
 )
 @click.option(
     "--zone",
     metavar="NAME",
     default="",
-    help="Time zone of the spans. Default: the gateway's; with --state, this machine's.",
+    help="Time zone of the periods. Default: the gateway's; with --state, this machine's.",
 )
 @click.option(
     "--with",
     "functions",
     metavar="FUNCTION,…",
     default="",
-    help="With --every: more functions, such as delta,percentile(95).",
+    help="With --every: additional aggregate functions, such as delta,percentile(95).",
 )
 @click.option(
-    "--limit", type=click.IntRange(min=1), help="Most rows. Default: 1000 in a table, otherwise all."
+    "--limit",
+    type=click.IntRange(min=1),
+    help="Maximum number of rows. Default: 1000 for a table, otherwise unlimited.",
 )
 @click.option(
     "--format",
@@ -67,13 +71,13 @@ TABLE_ROWS_MAX: Final = 1000
     type=click.Choice(["table", "csv", "jsonl"]),
     default="table",
     show_default=True,
-    help="For people, for a spreadsheet, for a program.",
+    help="Output format.",
 )
 @url_option
 @click.option(
     "--state",
     type=click.Path(path_type=Path, file_okay=False, exists=True),
-    help="Read the journal in this state directory instead, without a gateway.",
+    help="Read the journal in this state directory instead of querying a running gateway.",
 )
 def history(
     tags: tuple[str, ...],
@@ -88,27 +92,30 @@ def history(
     url: str,
     state: Path | None,
 ) -> None:
-    """Show past values of TAG... (DEVICE/TAG; `*` is any text), or with --every their aggregates."""
-    words = {"from": begin, "to": end, "every": every, "offset": offset, "zone": zone, "with": functions}
-    raise SystemExit(show_history(tags, words, limit=limit, form=form, url=url, state=state))
+    """Show past values or aggregates of TAG...
+
+    Each TAG is DEVICE/TAG, with `*` as a wildcard. Use --every for aggregates.
+    """
+    params = {"from": begin, "to": end, "every": every, "offset": offset, "zone": zone, "with": functions}
+    raise SystemExit(show_history(tags, params, limit=limit, form=form, url=url, state=state))
 
 
 def show_history(
     tags: Sequence[str],
-    words: Mapping[str, str],
+    params: Mapping[str, str],
     *,
     limit: int | None,
     form: str,
     url: str,
     state: Path | None,
 ) -> int:
-    """Ask and show; the exit code. Raises `GatewayError`."""
+    """Query the history, print it and return the exit code. Raises `GatewayError`."""
     from gateway.cli.history_output import write_csv, write_jsonl, write_table
     from gateway.pipeline.journal.historian import LIMIT_MAX
     from gateway.terminal.console import Console
 
-    asked = {**words, "limit": str(min(limit or LIMIT_MAX, LIMIT_MAX))}
-    pages = ask_gateway(url, tags, asked) if state is None else ask_journal(state, tags, asked)
+    query_params = {**params, "limit": str(min(limit or LIMIT_MAX, LIMIT_MAX))}
+    pages = ask_gateway(url, tags, query_params) if state is None else ask_journal(state, tags, query_params)
     seen: set[str] = set()
     pages = _noted(pages, seen)
     try:
@@ -118,23 +125,23 @@ def show_history(
             count = write_jsonl(pages, limit, sys.stdout)
         else:
             count = write_table(pages, limit or TABLE_ROWS_MAX, Console())
-    except BrokenPipeError:  # `| head` has seen enough
+    except BrokenPipeError:  # the reader, such as `| head`, closed the pipe
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
-    strangers = [] if state is not None else _unknown(url, tags, seen)
-    for stranger in strangers:
-        echo(stranger, err=True)
-    if not count and not strangers:
+    unknown_tags = [] if state is not None else _unknown(url, tags, seen)
+    for message in unknown_tags:
+        echo(message, err=True)
+    if not count and not unknown_tags:
         echo(
-            f"nothing is recorded of {', '.join(tags)} from {words['from']} to {words['to']}; "
-            "`journal: history` in the configuration says what is",
+            f"no values recorded for {', '.join(tags)} from {params['from']} to {params['to']}; `journal: "
+            "history` in the configuration selects what is recorded",
             err=True,
         )
     return 0
 
 
 def _noted(pages: Iterator[HistoryAnswer], seen: set[str]) -> Iterator[HistoryAnswer]:
-    """The same pages; `seen` learns of which tags there are rows."""
+    """Yield the pages unchanged, adding the name of each tag that has rows to `seen`."""
     from gateway.pipeline.views.history import GapRow
 
     for page in pages:
@@ -143,24 +150,24 @@ def _noted(pages: Iterator[HistoryAnswer], seen: set[str]) -> Iterator[HistoryAn
 
 
 def _unknown(url: str, tags: Sequence[str], seen: AbstractSet[str]) -> list[str]:
-    """What was asked for that nothing is called, then or now: a line each."""
+    """Return a message for each requested pattern that matches neither a recorded nor a current tag."""
     from gateway.config.scalars import did_you_mean, shown
     from gateway.terminal.gateway_client import GatewayClient
 
-    silent = [tag for tag in tags if not _is_among(tag, seen)]
-    if not silent:
+    without_rows = [tag for tag in tags if not _is_among(tag, seen)]
+    if not without_rows:
         return []
     client = GatewayClient(url)
     try:
-        known = [point.name for point in client.points().points]
-    except LinkError:  # it has just answered, and ends
+        current_names = [point.name for point in client.points().points]
+    except LinkError:  # the gateway responded a moment ago and is now stopping
         return []
     finally:
         client.close()
     return [
-        f"there is no tag {shown(tag)}{did_you_mean(tag, known)}"
-        for tag in silent
-        if not _is_among(tag, known)
+        f"unknown tag {shown(tag)}{did_you_mean(tag, current_names)}"
+        for tag in without_rows
+        if not _is_among(tag, current_names)
     ]
 
 
@@ -171,12 +178,15 @@ def _is_among(pattern: str, names: Iterable[str]) -> bool:
     return any(match.covers(*name.split("/", 1)) for name in names)
 
 
-def ask_gateway(url: str, tags: Sequence[str], words: Mapping[str, str]) -> Iterator[HistoryAnswer]:
-    """Page after page. Raises `GatewayError` with what the gateway said, or why it cannot be asked."""
+def ask_gateway(url: str, tags: Sequence[str], params: Mapping[str, str]) -> Iterator[HistoryAnswer]:
+    """Yield the result pages from a running gateway.
+
+    Raises `GatewayError` if it rejects the query or cannot be reached.
+    """
     from gateway.terminal.http_client import open_connection
 
     connection, base = open_connection(url, timeout_s=ANSWER_TIMEOUT_S)
-    fields = [*(("tag", tag) for tag in tags), *((key, text) for key, text in words.items() if text)]
+    fields = [*(("tag", tag) for tag in tags), *((key, text) for key, text in params.items() if text)]
     try:
         while True:
             path = f"/v1/history?{urlencode(fields)}"
@@ -185,23 +195,26 @@ def ask_gateway(url: str, tags: Sequence[str], words: Mapping[str, str]) -> Iter
             except REQUEST_ERRORS as error:
                 reason = describe(error)
                 raise LinkError(
-                    f"no gateway answers at {base}: {reason}. `--url` says where it listens; where none "
-                    "runs, `--state DIR` reads its journal"
+                    f"no gateway is responding at {base}: {reason}. Use `--url` to specify its address, or "
+                    "`--state DIR` to read the journal of a stopped gateway"
                 ) from error
             if code != 200:
                 raise GatewayError(_reason(code, body))
-            answer = _decoded(base, body)
-            yield answer
-            if answer.after is None:
+            response = _decoded(base, body)
+            yield response
+            if response.after is None:
                 return
-            given = {"from": answer.from_, "to": answer.to, "after": answer.after}
-            fields = [(key, text) for key, text in fields if key not in given] + list(given.items())
+            next_page = {"from": response.from_, "to": response.to, "after": response.after}
+            fields = [(key, text) for key, text in fields if key not in next_page] + list(next_page.items())
     finally:
         connection.close()
 
 
-def ask_journal(state: Path, tags: Sequence[str], words: Mapping[str, str]) -> Iterator[HistoryAnswer]:
-    """The same from the disk, read only and without its lock. Raises `GatewayError`."""
+def ask_journal(state: Path, tags: Sequence[str], params: Mapping[str, str]) -> Iterator[HistoryAnswer]:
+    """Yield the result pages from a journal on disk, read-only and without taking its lock.
+
+    Raises `GatewayError`.
+    """
     from gateway.disk.filesystem import RealFileSystem
     from gateway.pipeline.journal.historian import Historian, RunningEpoch
     from gateway.pipeline.journal.inspection import journal_directory, look
@@ -210,7 +223,7 @@ def ask_journal(state: Path, tags: Sequence[str], words: Mapping[str, str]) -> I
     from gateway.pipeline.views.history import answer_of, make_question, zone_for
 
     now_ns = time.time_ns()
-    question = make_question(tags, words, now_ns, zone_for(words, None))
+    query = make_question(tags, params, now_ns, zone_for(params, None))
     filesystem = RealFileSystem()
     views = look(journal_directory(state), filesystem)
     damage: list[Damage] = []
@@ -220,15 +233,15 @@ def ask_journal(state: Path, tags: Sequence[str], words: Mapping[str, str]) -> I
         report=lambda _, found: damage.append(found),
     )
     while True:
-        page = _whole(historian.ask(question, RunningEpoch(now_ns, 0)))
-        yield answer_of(question, page)
+        page = _whole(historian.ask(query, RunningEpoch(now_ns, 0)))
+        yield answer_of(query, page)
         if not page.after:
             return
-        question = _following(question, page)
+        query = _following(query, page)
 
 
-def _following(question: Question, page: Page) -> Question:
-    return msgspec.structs.replace(question, after=page.after)
+def _following(query: Question, page: Page) -> Question:
+    return msgspec.structs.replace(query, after=page.after)
 
 
 def _whole(pages: Pages) -> Page:
@@ -246,9 +259,7 @@ def _decoded(base: str, body: bytes) -> HistoryAnswer:
     try:
         return msgspec.json.decode(body, type=HistoryAnswer)
     except msgspec.DecodeError as error:
-        raise GatewayError(
-            f"{base}: what answers there is not a gateway that keeps history: {error}"
-        ) from error
+        raise GatewayError(f"{base}: the server is not a gateway with history: {error}") from error
 
 
 def _reason(code: int, body: bytes) -> str:
@@ -257,4 +268,4 @@ def _reason(code: int, body: bytes) -> str:
     try:
         return msgspec.json.decode(body, type=ErrorBody).error
     except msgspec.DecodeError:
-        return f"found an answer {code}, expected 200: {body[:200]!r}"
+        return f"found HTTP status {code}, expected 200: {body[:200]!r}"

@@ -1,4 +1,4 @@
-"""How `gateway history` shows rows: a table for people, CSV and JSON lines for programs."""
+"""Output formats of `gateway history`: a human-readable table, CSV and JSON lines."""
 
 from __future__ import annotations
 
@@ -32,13 +32,13 @@ _NUMBER_WIDTH: Final = 10
 
 
 def write_csv(pages: Iterator[HistoryAnswer], rows_max: int | None, out: TextIO) -> int:
-    """A line for each row under a line of names; how many that are no gaps."""
+    """Write a header line and one CSV line per row. Return the number of rows, excluding gaps."""
     writer = csv.writer(out, lineterminator="\n")
     count = 0
     has_head = False
-    for answer, row in _limited(pages, rows_max):
+    for page, row in _limited(pages, rows_max):
         if not has_head:
-            writer.writerow(_VALUE_COLUMNS if answer.every_s is None else (*_SPAN_COLUMNS, *_extra(row)))
+            writer.writerow(_VALUE_COLUMNS if page.every_s is None else (*_SPAN_COLUMNS, *_extra(row)))
             has_head = True
         writer.writerow(_cells(row))
         count += not isinstance(row, GapRow)
@@ -46,26 +46,29 @@ def write_csv(pages: Iterator[HistoryAnswer], rows_max: int | None, out: TextIO)
 
 
 def write_jsonl(pages: Iterator[HistoryAnswer], rows_max: int | None, out: TextIO) -> int:
-    """A JSON object for each row; how many that are no gaps."""
+    """Write one JSON object per row. Return the number of rows, excluding gaps."""
     count = 0
-    for _answer, row in _limited(pages, rows_max):
+    for _page, row in _limited(pages, rows_max):
         out.write(msgspec.json.encode(row).decode() + "\n")
         count += not isinstance(row, GapRow)
     return count
 
 
 def write_table(pages: Iterator[HistoryAnswer], rows_max: int | None, console: Console) -> int:
-    """Lines of this machine's time, as they come; how many rows that are no gaps."""
+    """Print the rows in local time as they arrive. Return the number of rows, excluding gaps."""
     table = _Lines(console)
     count = 0
-    for answer, row in _limited(pages, rows_max):
-        table.show(answer, row)
+    for page, row in _limited(pages, rows_max):
+        table.show(page, row)
         count += not isinstance(row, GapRow)
     return count
 
 
 class _Lines:
-    """Keeps what is the same in all lines out of them: the day, and the tag where there is one."""
+    """Prints rows as table lines.
+
+    The date is printed as a heading when it changes, rather than on every line.
+    """
 
     def __init__(self, console: Console) -> None:
         self._console = console
@@ -73,12 +76,12 @@ class _Lines:
         self._name = ""
         self._width = 0
 
-    def show(self, answer: HistoryAnswer, row: Row) -> None:
+    def show(self, page: HistoryAnswer, row: Row) -> None:
         if not self._width:
-            names = {one.name for one in answer.rows if not isinstance(one, GapRow)}
-            is_spans = answer.every_s is not None
-            most = _SPAN_NAME_WIDTH_MAX if is_spans else _NAME_WIDTH_MAX
-            self._width = min(max(map(len, names), default=8), most)
+            names = {page_row.name for page_row in page.rows if not isinstance(page_row, GapRow)}
+            is_spans = page.every_s is not None
+            width_max = _SPAN_NAME_WIDTH_MAX if is_spans else _NAME_WIDTH_MAX
+            self._width = min(max(map(len, names), default=8), width_max)
             if is_spans:
                 titles = ("mean", "min", "max", *_more(row))
                 numbers = "".join(f" {title:>{_width(title)}}" for title in titles)
@@ -97,24 +100,24 @@ class _Lines:
 
     def _value(self, moment: datetime.datetime, row: ValueRow) -> Text:
         text = Text.assemble((_clock(moment), ""), " ", (_fit(row.name, self._width), "bold"), " ")
-        shown = row.text or _shown(row.value)
-        text.append(f"{shown:>{_NUMBER_WIDTH}} {row.unit}".rstrip())
+        value_text = row.text or _shown(row.value)
+        text.append(f"{value_text:>{_NUMBER_WIDTH}} {row.unit}".rstrip())
         if row.quality != "good":
             text.append(f"  {row.quality}", style="bold red" if row.quality.startswith("bad") else "yellow")
         is_of_span = SPAN_START_NAME in row.time_quality
         if not row.time_quality.startswith("good"):
             text.append(f"  time {row.time_quality}", style="yellow")
         if row.missing:
-            text.append(f"  {row.missing} before thinned out", style="yellow")
+            text.append(f"  {row.missing} earlier values thinned out", style="yellow")
         if row.time_origin == "device":
-            text.append("  device's time", style="dim")
+            text.append("  device timestamp", style="dim")
         elif is_of_span:
-            text.append("  beginning of the span", style="dim")
+            text.append("  start of the period", style="dim")
         return text
 
     def _span(self, moment: datetime.datetime, row: SpanRow) -> Text:
-        shown = {"mean": row.mean, "min": row.min, "max": row.max, **_more(row)}
-        numbers = "".join(f" {_short(number):>{_width(title)}}" for title, number in shown.items())
+        aggregates = {"mean": row.mean, "min": row.min, "max": row.max, **_more(row)}
+        numbers = "".join(f" {_short(number):>{_width(title)}}" for title, number in aggregates.items())
         share = f"{row.good:.0%}" if row.good in {0.0, 1.0} else f"{min(max(row.good, 0.001), 0.999):.1%}"
         style = "" if row.good == 1.0 else "yellow" if row.good else "dim"
         line = f"{_clock(moment)} {_fit(row.name, self._width)}{numbers}{row.count:>7}{share:>6} {row.unit}"
@@ -128,24 +131,24 @@ class _Lines:
 
 def _limited(pages: Iterator[HistoryAnswer], rows_max: int | None) -> Iterator[tuple[HistoryAnswer, Row]]:
     count = 0
-    for answer in pages:
-        for row in answer.rows:
+    for page in pages:
+        for row in page.rows:
             if count == rows_max:
-                print(f"the first {count} rows; --limit asks for more", file=sys.stderr)
+                print(f"showing the first {count} rows; use --limit for more", file=sys.stderr)
                 return
-            yield answer, row
+            yield page, row
             count += 1
 
 
 def _gap(row: GapRow) -> str:
-    begin, end = _local(row.from_), _local(row.to)
-    seconds = (end - begin).total_seconds()
+    start, end = _local(row.from_), _local(row.to)
+    seconds = (end - start).total_seconds()
     if seconds < 0:
-        return f"{row.reason}: back by {duration(-seconds)}, to {_clock(end)}"
-    where = f" (lane {row.lane})" if row.lane else ""
+        return f"{row.reason}: set back by {duration(-seconds)}, to {_clock(end)}"
+    lane_suffix = f" (lane {row.lane})" if row.lane else ""
     if not seconds:
-        return f"{row.reason}{where}, nobody knows how long: the clock was set meanwhile"
-    return f"{row.reason}{where}: {duration(seconds)}, until {_clock(end)}"
+        return f"{row.reason}{lane_suffix}, duration unknown: the clock was changed in the meantime"
+    return f"{row.reason}{lane_suffix}: {duration(seconds)}, until {_clock(end)}"
 
 
 def _local(text: str) -> datetime.datetime:
@@ -179,9 +182,9 @@ def _shown(value: PlainValue) -> str:
 
 
 def _cells(row: Row) -> tuple[object, ...]:
-    """In the order of the columns: `_VALUE_COLUMNS`, or `_SPAN_COLUMNS` for aggregates."""
+    """Return a row's CSV cells in the order of `_VALUE_COLUMNS`, or of `_SPAN_COLUMNS` for aggregates."""
     if isinstance(row, ValueRow):
-        said = (
+        value_cells = (
             csv_cell(row.value),
             csv_cell(row.text),
             csv_cell(row.unit),
@@ -189,8 +192,16 @@ def _cells(row: Row) -> tuple[object, ...]:
             row.received,
             row.missing,
         )
-        place = (row.e, row.n, None, None, None)
-        return "value", csv_cell(row.name), row.time, row.time_origin, row.time_quality, *said, *place
+        position_cells = (row.e, row.n, None, None, None)
+        return (
+            "value",
+            csv_cell(row.name),
+            row.time,
+            row.time_origin,
+            row.time_quality,
+            *value_cells,
+            *position_cells,
+        )
     if isinstance(row, GapRow):
         return "gap", *(None,) * 12, row.from_, row.to, row.reason
     numbers = (row.count, row.not_good, row.min, row.max, row.mean, csv_cell(row.first), csv_cell(row.last))
@@ -207,7 +218,10 @@ def _cells(row: Row) -> tuple[object, ...]:
 
 
 def _extra(row: Row) -> dict[str, object]:
-    """Return the CSV columns after the standard ones. Only with `delta` does `good` not imply the quality."""
+    """Return the CSV columns after the standard ones.
+
+    `quality` is added only with `delta`; otherwise `good` implies it.
+    """
     more: dict[str, object] = {**_more(row)}
     if "delta" in more and isinstance(row, SpanRow) and isinstance(row.quality, str):
         more["quality"] = row.quality
@@ -215,5 +229,5 @@ def _extra(row: Row) -> dict[str, object]:
 
 
 def _more(row: Row) -> dict[str, bool | float | None]:
-    """What `--with` asked for."""
+    """Return the results of the additional functions requested with `--with`."""
     return row.more if isinstance(row, SpanRow) and isinstance(row.more, dict) else {}

@@ -1,4 +1,4 @@
-"""`gateway import FORMAT FILE`: converts a file of another program. Drivers supply the formats."""
+"""`gateway import FORMAT FILE`: converts a file from another program. Drivers supply the formats."""
 
 from __future__ import annotations
 
@@ -16,79 +16,96 @@ if TYPE_CHECKING:
     from gateway.config.draft import Draft
     from gateway.core.plugin import ImportFormat
 
-_HELP: Final = """Convert FILE to a configuration, or to a device map{formats}. Everything that could not be
-converted is reported with its place. The exit code is 1 if nothing could be."""
+_HELP: Final = (
+    "Convert FILE to a configuration or a device map{formats}. Everything that could not be converted is "
+    "reported with its position. The exit code is 1 if nothing could be converted."
+)
 GATEWAY: Final = "imported"
 
 
-class Format(click.Choice):  # type: ignore[type-arg]  # generic from click 8.2 on
-    """The name of a format. Where there is none of a name, a driver that cannot be used may be the reason."""
+class Format(click.Choice):  # type: ignore[type-arg]  # generic since click 8.2
+    """The choice of import format.
+
+    For an unknown name, the error also lists unusable drivers as a possible cause.
+    """
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        """As `click.Choice` does."""
+        """Validate the name like `click.Choice`, adding any driver errors to the message."""
         from gateway.pipeline.plan.plugins import plugin_faults
 
         try:
             chosen: str = super().convert(value, param, ctx)
         except click.BadParameter as error:
-            what = error.message if self.choices else f"found {value!r}, but no driver with formats."
-            self.fail(" ".join([what, *(f"{fault}." for fault in plugin_faults())]), param, ctx)
+            message = (
+                error.message if self.choices else f"found {value!r}, but no driver provides import formats."
+            )
+            self.fail(
+                " ".join([message, *(f"{plugin_error}." for plugin_error in plugin_faults())]), param, ctx
+            )
         return chosen
 
 
 class Importer(NamedTuple):
-    """A format, and the driver whose devices it describes."""
+    """An import format, and the driver whose devices it describes."""
 
     driver: str
     format: ImportFormat
 
     def read(self, data: bytes, file: str, options: Mapping[str, str | None]) -> Draft:
-        """What is in a file. `options`: None for those that were not given. Raises `ConfigError`."""
-        given = {name: value for name, value in options.items() if value is not None}
-        known = {option.name for option in self.format.options}
-        for name in sorted(given.keys() - known):
-            takers = [one.format.name for one in importers().values() if name in _names(one.format.options)]
+        """Parse a file into a draft. Options that were not given are None. Raises `ConfigError`."""
+        given_options = {name: value for name, value in options.items() if value is not None}
+        supported = {option.name for option in self.format.options}
+        for name in sorted(given_options.keys() - supported):
+            supporting_formats = [
+                importer.format.name
+                for importer in importers().values()
+                if name in _names(importer.format.options)
+            ]
             option = name.replace("_", "-")
             raise ConfigError(
-                f"found --{option} with {self.format.name}, expected it with {_listed(takers)} only"
+                f"found --{option} with {self.format.name}, expected it only "
+                f"with {_listed(supporting_formats)}"
             )
-        return self.format.read(data, file, **given)
+        return self.format.read(data, file, **given_options)
 
 
 def importers() -> dict[str, Importer]:
-    """Name → format; of two with one name the gateway's own, else the first."""
+    """Return the importers by format name. If names conflict, a built-in driver wins, otherwise the first."""
     from gateway.config.packages import PluginFault
     from gateway.core.plugin import ImportFormat
     from gateway.pipeline.plan.plugins import drivers_with, part_of
 
-    found: dict[str, Importer] = {}
+    by_name: dict[str, Importer] = {}
     for kind in drivers_with("import_formats"):
         try:
             formats = part_of(kind, lambda plugin: tuple(plugin.import_formats()))
-        except PluginFault as fault:
-            formats = (ImportFormat(name=kind, read=_refusing(fault)),)
-        for one in formats:
-            found.setdefault(one.name, Importer(kind, one))
-    return found
+        except PluginFault as error:
+            formats = (ImportFormat(name=kind, read=_refusing(error)),)
+        for import_format in formats:
+            by_name.setdefault(import_format.name, Importer(kind, import_format))
+    return by_name
 
 
-def _refusing(fault: Exception) -> Callable[..., Draft]:
+def _refusing(error: Exception) -> Callable[..., Draft]:
     def read(_data: bytes, _file: str) -> Draft:
-        raise fault
+        raise error
 
     return read
 
 
 def import_command() -> click.Command:
-    """The command, with the formats that there are now."""
-    found = importers()
-    options = _merged(option for importer in found.values() for option in importer.format.options)
-    shown = [f"{name} ({one.format.note})" if one.format.note else name for name, one in found.items()]
+    """Build the `gateway import` command with the formats of the installed drivers."""
+    by_name = importers()
+    options = _merged(option for importer in by_name.values() for option in importer.format.options)
+    labels = [
+        f"{name} ({importer.format.note})" if importer.format.note else name
+        for name, importer in by_name.items()
+    ]
     return click.Command(
         "import",
         callback=_import,
         params=[
-            click.Argument(["kind"], metavar="FORMAT", type=Format(list(found))),
+            click.Argument(["kind"], metavar="FORMAT", type=Format(list(by_name))),
             click.Argument(["file"], type=click.Path()),
             click.Option(
                 ["--out"],
@@ -98,20 +115,22 @@ def import_command() -> click.Command:
             ),
             *options,
         ],
-        help=_HELP.format(formats=(shown and f": {_listed(shown)}") or ""),
-        short_help="Convert register lists and configurations of other programs.",
+        help=_HELP.format(formats=(labels and f": {_listed(labels)}") or ""),
+        short_help="Import register lists and foreign configurations.",
     )
 
 
 def _merged(options: Iterable[click.Option]) -> list[click.Option]:
-    """Return one option per name. If several formats define it, its help has the text of each."""
+    """Return one option per name. If several formats define it, their help texts are joined."""
     by_name: dict[str | None, list[click.Option]] = {}
     for option in options:
         by_name.setdefault(option.name, []).append(option)
     merged = []
     for definitions in by_name.values():
         option = copy.copy(definitions[-1])
-        option.help = " ".join(dict.fromkeys(filter(None, (each.help for each in definitions)))) or None
+        option.help = (
+            " ".join(dict.fromkeys(filter(None, (definition.help for definition in definitions)))) or None
+        )
         merged.append(option)
     return merged
 
@@ -125,17 +144,19 @@ def _names(options: Sequence[click.Option]) -> set[str | None]:
     return {option.name for option in options}
 
 
-def _listed(words: Sequence[str]) -> str:
-    """`a, b or c`."""
-    return " or ".join(filter(None, (", ".join(words[:-1]), *words[-1:])))
+def _listed(names: Sequence[str]) -> str:
+    """Format names as `a, b or c`."""
+    return " or ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
 def import_file(
     importer: Importer, path: Path | str, out: Path | None, options: Mapping[str, str | None]
 ) -> int:
-    """Print the configuration, or write it into `out`; the exit code: 1 where nothing was carried over.
+    """Convert a file, and print the result or write it to `out`.
 
-    `options` say of a table what it does not say itself; None for those that were not given.
+    Return the exit code: 1 if no tag was imported.
+
+    `options` supply what the file itself does not specify. Options that were not given are None.
     """
     from gateway.config.whole_file import TABLE_BYTES_MAX, read_whole
 
@@ -147,27 +168,28 @@ def import_file(
     for remark in draft.remarks:
         echo(remark, err=True)
     if not draft.tag_count:
-        echo(f"{path}: no tag could be carried over", err=True)
+        echo(f"{path}: no tags could be imported", err=True)
         return 1
     files = texts(draft, driver=importer.driver)
-    faults = faults_of(files)
+    check_errors = faults_of(files)
     if out is None:
         click.echo("\n".join(f"# {name}\n{text}" if len(files) > 1 else text for name, text in files.items()))
     else:
         write(files, out)
-    for fault in faults:
-        echo(f"{fault} (to be put right by hand)", err=True)
-    echo(_summary(draft, len(faults)), err=True)
+    for check_error in check_errors:
+        echo(f"{check_error} (needs manual correction)", err=True)
+    echo(_summary(draft, len(check_errors)), err=True)
     return 0
 
 
 def texts(draft: Draft, *, driver: str) -> dict[str, str]:
-    """The files of a draft: their names within a configuration → their text."""
+    """Render a draft's files, as a mapping of relative file name → text."""
     from gateway.config.draft import map_text, site_text
     from gateway.config.files import MAIN_FILE
 
     files = {
-        f"maps/{name}.yaml": map_text(draft, one, driver=driver) for name, one in draft.templates.items()
+        f"maps/{name}.yaml": map_text(draft, template, driver=driver)
+        for name, template in draft.templates.items()
     }
     if draft.devices:
         files[MAIN_FILE] = site_text(draft, gateway=GATEWAY)
@@ -175,7 +197,7 @@ def texts(draft: Draft, *, driver: str) -> dict[str, str]:
 
 
 def faults_of(files: Mapping[str, str]) -> list[str]:
-    """What `gateway check` says of the files; empty for what can be run as it is."""
+    """Return the errors that `gateway check` reports for the files, or an empty list if they are valid."""
     from tempfile import TemporaryDirectory
 
     from gateway.config.files import MAIN_FILE
@@ -185,9 +207,9 @@ def faults_of(files: Mapping[str, str]) -> list[str]:
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.kinds import kinds
 
-    found: list[str] = []
-    with TemporaryDirectory(prefix="gateway-import-") as home:
-        directory = Path(home)
+    messages: list[str] = []
+    with TemporaryDirectory(prefix="gateway-import-") as temp_dir:
+        directory = Path(temp_dir)
         write(files, directory)
         for name in files:
             try:
@@ -195,21 +217,24 @@ def faults_of(files: Mapping[str, str]) -> list[str]:
                     try_map(load_map(directory / name))
                     continue
                 report = check(directory, kinds())
-                found += map(str, report.errors)
+                messages += map(str, report.errors)
                 if report.site is not None:
                     compile_site(report.site)
             except ConfigErrors as errors:
-                found += map(str, errors.errors)
+                messages += map(str, errors.errors)
             except ConfigError as error:
-                found += str(error).splitlines()
-        return [line.replace(f"{home}/", "") for line in found]
+                messages += str(error).splitlines()
+        return [line.replace(f"{temp_dir}/", "") for line in messages]
 
 
 def write(files: Mapping[str, str], out: Path) -> None:
-    """Write the files. Raises `GatewayError` where one of them is there already: nothing is written then."""
+    """Write the files to `out`.
+
+    If any of them already exists, raise `GatewayError` without writing anything.
+    """
     for name in files:
         if (out / name).exists():
-            raise GatewayError(f"{out / name}: is there already; name another directory with --out")
+            raise GatewayError(f"{out / name}: already exists; choose another directory with --out")
     for name, text in files.items():
         try:
             (out / name).parent.mkdir(parents=True, exist_ok=True)
@@ -227,6 +252,6 @@ def _summary(draft: Draft, fault_count: int) -> str:
         "remarks": len(draft.remarks),
         "faults": fault_count,
     }
-    said = [f"{count} {what if count != 1 else what[:-1]}" for what, count in counts.items() if count]
+    parts = [f"{count} {noun if count != 1 else noun[:-1]}" for noun, count in counts.items() if count]
     guesses = [f"{kind} of {count} tag{'s' * (count != 1)}" for kind, count in draft.guesses.most_common()]
-    return f"carried over: {', '.join(said)}" + (f"; guessed: {', '.join(guesses)}" if guesses else "")
+    return f"imported: {', '.join(parts)}" + (f"; guessed: {', '.join(guesses)}" if guesses else "")

@@ -1,4 +1,4 @@
-"""`gateway journal`: the contents of a journal, for people (`stat`) and for programs (`dump`)."""
+"""`gateway journal`: shows the contents of a journal, as a summary (`stat`) or as JSON (`dump`)."""
 
 from __future__ import annotations
 
@@ -23,42 +23,55 @@ if TYPE_CHECKING:
     from gateway.pipeline.journal.reader import Record
 
 
-@click.group(short_help="Show what a journal contains.")
+@click.group(short_help="Inspect a journal.")
 def journal() -> None:
-    """Show what the journal of a stopped or running gateway contains; send documents in it again."""
+    """Inspect the journal of a stopped or running gateway.
+
+    Documents in it can also be resent.
+    """
 
 
-@journal.command("dump", short_help="Print every record of a journal as a line of JSON.")
+@journal.command("dump", short_help="Print each journal record as a line of JSON.")
 @click.argument("directory", type=click.Path(path_type=Path), metavar="DIR")
 @click.option("--device", help="Only records of this device.")
 @click.option("--after", metavar="EPOCH/NUMBER", default="0/0", help="Only records after this one.")
 def journal_dump(directory: Path, device: str | None, after: str) -> None:
-    """Print every record of the journal in DIR (a state directory) as a line of JSON; exit 1 if damaged."""
+    """Print each journal record as a line of JSON.
+
+    DIR is a state directory. The exit code is 1 if the journal is damaged.
+    """
     raise SystemExit(dump(directory, device=device, after=parse_position(after)))
 
 
-@journal.command("stat", short_help="Show sizes and times, and how far each rule is.")
+@journal.command("stat", short_help="Show sizes, times and each rule's progress.")
 @click.argument("directory", type=click.Path(path_type=Path), metavar="DIR")
 @click.option("--verify", "is_verified", is_flag=True, help="Read every record, and show epochs.")
-def journal_stat(directory: Path, is_verified: bool) -> None:  # noqa: FBT001 - click hands flags over as they are
-    """Show what the journal in DIR (a state directory) contains; exit 1 if it is damaged."""
+def journal_stat(directory: Path, is_verified: bool) -> None:  # noqa: FBT001 - a click flag
+    """Show a summary of the journal in DIR.
+
+    DIR is a state directory. The exit code is 1 if the journal is damaged.
+    """
     raise SystemExit(stat(directory, is_verified=is_verified))
 
 
 def dump(directory: Path, *, device: str | None, after: Position) -> int:
-    """One JSON object for each record, oldest first within its lane; 1 where something is damaged."""
+    """Print one JSON object per record, oldest first within each lane.
+
+    Return 1 if anything is damaged, otherwise 0.
+    """
     from gateway.disk.filesystem import RealFileSystem
     from gateway.pipeline.journal.inspection import journal_directory, look
 
     filesystem = RealFileSystem()
-    found = journal_directory(directory)
-    if found.name == DOCUMENTS:  # never print their contents: `gateway journal documents` lists them without
-        arguments = ["--after", "{}/{}".format(*after), "--", str(found.parent)]
+    journal_dir = journal_directory(directory)
+    # never print document contents: `gateway journal documents` lists only their metadata
+    if journal_dir.name == DOCUMENTS:
+        arguments = ["--after", "{}/{}".format(*after), "--", str(journal_dir.parent)]
         command = journal.commands[DOCUMENTS]
         with command.make_context(DOCUMENTS, arguments, click.get_current_context().parent) as context:
             command.invoke(context)
         return 0
-    views = look(found, filesystem)
+    views = look(journal_dir, filesystem)
     out = sys.stdout.buffer
     for view in views:
         for record in view.records(filesystem, after=after):
@@ -69,16 +82,16 @@ def dump(directory: Path, *, device: str | None, after: Position) -> int:
 
 
 def as_object(lane: str, record: Record) -> dict[str, Any]:
-    """A record in the words of `dump`.
+    """Convert a record to the JSON object that `dump` prints.
 
-    `q` names what is not good, `source` times that the device gave, `tq` times that cannot be trusted, `m`
-    how many values were taken out before one.
+    `q` holds the qualities that are not good, `source` the device timestamps, `tq` the quality of unreliable
+    timestamps, and `m` the number of values removed before each value.
     """
     from gateway.core.figures import rfc3339
     from gateway.core.quality import describe
 
     batch = record.batch
-    said: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "lane": lane,
         "e": record.position[0],
         "n": record.position[1],
@@ -91,44 +104,48 @@ def as_object(lane: str, record: Record) -> dict[str, Any]:
     rows = list(batch.rows())
     quality = {point.tag: describe(quality) for point, _value, quality, _time in rows if quality}
     source = {point.tag: rfc3339(time_ns) for point, _value, _quality, time_ns in rows if time_ns is not None}
-    if len({point.tag for point, *_ in rows}) < len(rows):  # a burst of events: an object holds a tag once
-        said["events"] = [[point.tag, value, describe(q), time] for point, value, q, time in rows]
-        return said
-    said["v"] = {point.tag: value for point, value, _quality, _time in rows}
+    # a burst of events repeats tags, which an object cannot represent
+    if len({point.tag for point, *_ in rows}) < len(rows):
+        fields["events"] = [[point.tag, value, describe(q), time] for point, value, q, time in rows]
+        return fields
+    fields["v"] = {point.tag: value for point, value, _quality, _time in rows}
     tags = [point.tag for point, *_ in rows]
-    doubted, missing = _column(batch.time_quality, tags), _column(batch.missing, tags)
-    if doubted:
-        said["tq"] = {tag: describe(one) for tag, one in doubted.items()}
+    unreliable, missing = _column(batch.time_quality, tags), _column(batch.missing, tags)
+    if unreliable:
+        fields["tq"] = {tag: describe(time_quality) for tag, time_quality in unreliable.items()}
     if missing:
-        said["m"] = missing
+        fields["m"] = missing
     if quality:
-        said["q"] = quality
+        fields["q"] = quality
     if source:
-        said["source"] = source
-    return said
+        fields["source"] = source
+    return fields
 
 
 def _column(column: int | tuple[int, ...], tags: Sequence[str]) -> dict[str, int]:
-    """What is not 0 of a column, by tag."""
+    """Return the non-zero entries of a batch column, by tag."""
     values = column if isinstance(column, tuple) else (column,) * len(tags)
-    return {tag: one for tag, one in zip(tags, values, strict=True) if one}
+    return {tag: value for tag, value in zip(tags, values, strict=True) if value}
 
 
 def stat(directory: Path, *, is_verified: bool) -> int:
-    """Lanes, segments, epochs, cursors; with `is_verified` every record is read. 1 where damaged."""
+    """Print the lanes, segments and cursors. Return 1 if anything is damaged, otherwise 0.
+
+    With `is_verified`, every record is read and the epochs are printed too.
+    """
     from gateway.disk.filesystem import RealFileSystem
     from gateway.pipeline.journal.inspection import journal_directory, look
 
     filesystem = RealFileSystem()
-    found = journal_directory(directory)
-    views = look(found, filesystem)
-    echo(f"{found}: {figures.size(sum(view.size_bytes for view in views))} in {len(views)} lanes")
+    journal_dir = journal_directory(directory)
+    views = look(journal_dir, filesystem)
+    echo(f"{journal_dir}: {figures.size(sum(view.size_bytes for view in views))} in {len(views)} lanes")
     for view in views:
         for line in _lane(view, filesystem, is_verified=is_verified):
             echo(line)
     lanes = [(view.name, view) for view in views]
     errors: list[str] = []
-    for part in collect(lambda hooks: hooks.journal_parts(found), errors.append):
+    for part in collect(lambda hooks: hooks.journal_parts(journal_dir), errors.append):
         for line in part.lines:
             echo(line)
         lanes.append((part.name, part.lane))
@@ -156,22 +173,25 @@ def _lane(view: LaneView, filesystem: FileSystem, *, is_verified: bool) -> Itera
         yield f"  {rfc3339(min(times))} to {rfc3339(max(times))}, last {_place(view.last)}"
     if view.torn is not None:
         yield (
-            f"  end: {view.torn.length} bytes of {view.torn.segment} are not whole: being written, or torn"
-            " by a crash; the next start cuts them"
+            f"  end: {view.torn.length} bytes of {view.torn.segment} are incomplete: still being written, or "
+            "torn by a crash; they are truncated at the next start"
         )
     for cursor in () if view.cursors is None else view.cursors.cursors:
-        behind = "has everything" if cursor.low >= view.last else f"has everything up to {_place(cursor.low)}"
-        ranges = f" and {len(cursor.ranges)} ranges above" if cursor.ranges else ""
+        progress = "fully delivered" if cursor.low >= view.last else f"delivered up to {_place(cursor.low)}"
+        ranges = f" and {len(cursor.ranges)} later ranges" if cursor.ranges else ""
         dropped = f", {cursor.dropped} records dropped" if cursor.dropped else ""
         thinned = f", {cursor.thinned} values thinned out" if cursor.thinned else ""
         yield f"  rule {cursor.name}"
-        yield f"    {behind}{ranges}{dropped}{thinned} (as last saved)"
+        yield f"    {progress}{ranges}{dropped}{thinned} (as last saved)"
     if is_verified:
         yield from _epochs(view, filesystem)
 
 
 def _epochs(view: LaneView, filesystem: FileSystem) -> Iterator[str]:
-    """Numbers of one lane have gaps where another lane, or nothing that was kept, has them."""
+    """Yield a line per epoch.
+
+    A lane's sequence numbers have gaps for records that are in another lane or were not stored.
+    """
     counts: dict[int, list[int]] = {}  # epoch → records, first, last
     for record in view.records(filesystem):
         epoch, seq = record.position

@@ -1,4 +1,4 @@
-"""The command `gateway`: its entry point, and how it reports errors."""
+"""The entry point of the `gateway` command, and its error reporting."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ from gateway.terminal.text import echo
 )
 @click.version_option(package_name="edge-gateway", prog_name="gateway")
 def cli() -> None:
-    """Edge gateway: reads field devices, publishes their values, and carries out commands."""
+    """Edge gateway: reads field devices, publishes their values, and executes commands."""
 
 
 class _Warnings(logging.Handler):
-    """For commands that do not set up logs: what is logged, with its reason."""
+    """Fallback log handler for commands that do not configure logging."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        """On standard error."""
+        """Print the log message and its `reason` to standard error."""
         reason = getattr(record, "reason", "")
         echo(record.getMessage() + (f": {reason}" if reason else ""), err=True)
 
 
 def main() -> None:
-    """Entry point: what goes wrong is said in words, not as a traceback."""
+    """Run the command line, reporting expected errors as messages rather than tracebacks."""
     logging.lastResort = _Warnings(logging.WARNING)
     try:
         cli(prog_name="gateway")
@@ -52,7 +52,9 @@ def main() -> None:
             raise
         _complain(f"gateway: {advice}")
         sys.exit(1)
-    except OSError as error:  # the only one that comes of what was typed: elsewhere they are expected
+    # only ENAMETOOLONG, which user input causes, is handled here; other OS errors are handled where they
+    # occur
+    except OSError as error:
         if error.errno != errno.ENAMETOOLONG:
             raise
         _complain(
@@ -64,7 +66,8 @@ def main() -> None:
 def _complain(text: str) -> None:
     from gateway.aio.journald import is_journal
 
-    level = "<3>" if is_journal(2) else ""  # sd-daemon(3): an error, in red and found by `journalctl -p err`
+    # sd-daemon(3) error priority: shown in red and found by `journalctl -p err`
+    level = "<3>" if is_journal(2) else ""
     echo("\n".join(f"{level}{line}" for line in text.splitlines()), err=True)
 
 

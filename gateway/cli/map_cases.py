@@ -1,4 +1,4 @@
-"""`gateway test-maps`: runs the test cases of maps and configurations, and prints what differs."""
+"""`gateway test-maps`: runs the test cases of maps and configurations, and prints the differences."""
 
 from __future__ import annotations
 
@@ -18,19 +18,23 @@ if TYPE_CHECKING:
     from gateway.pipeline.maps.trial import Trial
 
 
-@click.command("test-maps", short_help="Run the test cases of maps and of a configuration.")
+@click.command("test-maps", short_help="Run the test cases of maps and configurations.")
 @click.argument("names", metavar="[DIR|NAME|FILE.yaml]...", nargs=-1)
 @CONFIG_OPTION
 def test_maps(names: tuple[str, ...], config: Path | None) -> None:
-    """Run the test cases of a configuration (without devices and brokers), of a map, or of a single file.
+    """Run the test cases of maps and configurations.
 
-    Default: all maps, and the configuration in this directory. The exit code is 1 if a case fails.
+    Each argument is a configuration (tested without devices and brokers), a map, or a single file. Default:
+    all maps, and the configuration in this directory. The exit code is 1 if a case fails.
     """
     raise SystemExit(check_cases(names, configuration(config)))
 
 
 def check_cases(names: Sequence[str], config: Path) -> int:
-    """Run the cases of the sites, maps and files named, else of all maps and `config`; 1 where one fails."""
+    """Run the cases of the named sites, maps and files, by default all maps and `config`.
+
+    Return 1 if any fails.
+    """
     from gateway.config.cases import DIRECTORY, case_files
     from gateway.config.document_maps import DocumentMaps
     from gateway.config.documents import is_document_map
@@ -46,8 +50,8 @@ def check_cases(names: Sequence[str], config: Path) -> int:
     for name in names:
         path = Path(name)
         if (path / MAIN_FILE).is_file():
-            own = sorted((path / OWN_DIRECTORY).glob("*.yaml"))
-            failed += _check_maps([str(one) for one in own], path) if own else 0
+            site_maps = sorted((path / OWN_DIRECTORY).glob("*.yaml"))
+            failed += _check_maps([str(map_path) for map_path in site_maps], path) if site_maps else 0
             failed += sum(map(check_document_map, DocumentMaps(path, ()).paths.values()))
             failed += _check_site(path)
         elif path.parent.name == DIRECTORY:
@@ -60,30 +64,32 @@ def check_cases(names: Sequence[str], config: Path) -> int:
 
 
 def _check_maps(names: Sequence[str], config: Path) -> int:
-    """How many cases do not hold."""
+    """Run and print the cases of the named device maps, by default all. Return how many fail."""
     from gateway.config.maps import load_map
     from gateway.pipeline.maps.trial import run_cases, try_map, untested
 
     maps = available_maps(config)
     files = [load_named(name, config) for name in names] or [load_map(path) for path in maps.paths.values()]
     failed = 0
-    for one in files:
-        trial = try_map(one)
-        faults = run_cases(trial)
-        missing = untested(trial)
-        failed += len(faults)
-        echo(f"{one.name}: {_summary(len(one.cases), len(faults))}, {_missing(trial, missing)}")
-        for fault in faults:
-            echo(f"  {fault}")
+    for map_file in files:
+        compiled_map = try_map(map_file)
+        failures = run_cases(compiled_map)
+        missing = untested(compiled_map)
+        failed += len(failures)
+        echo(
+            f"{map_file.name}: {_summary(len(map_file.cases), len(failures))}, {_missing(compiled_map, missing)}"
+        )
+        for failure in failures:
+            echo(f"  {failure}")
     return failed
 
 
-def _missing(trial: Trial, missing: Sequence[str]) -> str:
-    total = len(trial.device.tags)
+def _missing(compiled_map: Trial, missing: Sequence[str]) -> str:
+    total = len(compiled_map.device.tags)
     if not missing:
-        return f"all {total} tags in them"
+        return f"all {total} tags covered"
     more = " …" if len(missing) > 5 else ""
-    return f"{total - len(missing)} of {total} tags in them; not {', '.join(missing[:5])}{more}"
+    return f"{total - len(missing)} of {total} tags covered; missing {', '.join(missing[:5])}{more}"
 
 
 def check_document_map(path: Path) -> int:
@@ -110,7 +116,7 @@ def _check_site(directory: Path, files: Iterable[Path] = ()) -> int:
 
 
 def _print_results(results: CaseResults) -> None:
-    """Print each failed case as a diff: - is expected, + is found."""
+    """Print each failed case as a diff: - is expected, + is actual."""
     echo(f"{results.title}: {_summary(results.total, len(results.failed))}")
     for case in results.failed:
         echo(f"  {case.position}: {case.name}")
@@ -125,4 +131,4 @@ def _print_results(results: CaseResults) -> None:
 
 
 def _summary(total: int, failed: int) -> str:
-    return f"{counted(total, 'case')}, {failed or 'none'} wrong"
+    return f"{counted(total, 'case')}, {failed or 'none'} failed"

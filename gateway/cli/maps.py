@@ -22,34 +22,35 @@ CONFIG_OPTION: Final = click.option(
     "--config",
     type=click.Path(path_type=Path),
     metavar="DIR",
-    help="Configuration with maps of its own. Default: this directory, else /etc/edge-gateway.",
+    help="Configuration that has its own maps. Default: the current directory, otherwise /etc/edge-gateway.",
 )
 _EXAMPLES: Final = {"document": "from a source", "computed": "computed"}
 
 
-@click.command("maps", short_help="List the device maps that `use:` takes.")
+@click.command("maps", short_help="List the device maps available to `use:`.")
 @click.argument("name", required=False)
 @click.argument("files", metavar="[FILE]...", nargs=-1, type=click.Path(dir_okay=False, path_type=Path))
 @CONFIG_OPTION
 def maps_(name: str | None, files: tuple[Path, ...], config: Path | None) -> None:
-    """List the device maps that `use:` takes, or show the device map or document map called NAME.
+    """List the device maps available to `use:`.
 
-    With FILEs, list the places in these documents that the map NAME does not carry over. The exit code is 1
-    if it drops a place that it does not list as ignored, or refuses a document.
+    With NAME, show that device map or document map. With FILEs, list the fields in these documents that the
+    map NAME does not convert. The exit code is 1 if it drops a field that it does not list as ignored, or
+    rejects a document.
     """
-    where = configuration(config)
+    config_dir = configuration(config)
     if name is None:
-        print_maps(where)
+        print_maps(config_dir)
     elif files:
-        raise SystemExit(print_coverage(name, files, where))
-    elif not is_device_map(name, where) and (path := find_document_map(name, where)):
+        raise SystemExit(print_coverage(name, files, config_dir))
+    elif not is_device_map(name, config_dir) and (path := find_document_map(name, config_dir)):
         print_document_map(path)
     else:
-        print_map(name, where)
+        print_map(name, config_dir)
 
 
 def print_maps(config: Path) -> None:
-    """One line for each map that the configuration in `config` can use."""
+    """Print one line for each map that the configuration in `config` can use."""
     from rich.table import Table
 
     from gateway.config.maps import load_map
@@ -63,27 +64,27 @@ def print_maps(config: Path) -> None:
         table.add_column(title, justify="right", no_wrap=True)
     table.add_column("checked", no_wrap=True)
     table.add_column("for")
-    faults: list[str] = []
+    errors: list[str] = []
     for path in maps.paths.values():
         try:
-            trial = try_map(load_map(path))
+            compiled_map = try_map(load_map(path))
         except ConfigError as error:
-            faults += str(error).splitlines()
+            errors += str(error).splitlines()
             continue
-        tags = trial.device.tags.values()
-        about = trial.map.about
+        tags = compiled_map.device.tags.values()
+        about = compiled_map.map.about
         table.add_row(
-            trial.map.name,
+            compiled_map.map.name,
             str(len(tags)),
             str(sum(tag.point.writable for tag in tags)),
-            str(len(trial.map.cases)),
+            str(len(compiled_map.map.cases)),
             about.checked,
             f"{about.maker} {about.model}",
         )
     Console().print(table)
-    echo("devices: {NAME: {link: LINK, unit: 1, use: MAP}} takes one; `gateway maps MAP` shows it")
-    if faults:
-        raise ConfigError("\n".join(faults))
+    echo("To use a map: devices: {NAME: {link: LINK, unit: 1, use: MAP}}. To show it: `gateway maps MAP`")
+    if errors:
+        raise ConfigError("\n".join(errors))
 
 
 def is_device_map(name: str, config: Path) -> bool:
@@ -92,30 +93,30 @@ def is_device_map(name: str, config: Path) -> bool:
 
 
 def print_map(name: str, config: Path) -> None:
-    """One map: where it is from, what to know, and its tags."""
+    """Print a device map's sources, notes and tags."""
     from rich.table import Table
 
     from gateway.pipeline.maps.trial import try_map
     from gateway.terminal.console import Console
 
-    trial = try_map(load_named(name, config))
-    one = trial.map
-    echo(f"{one.name}: {one.about.maker} {one.about.model}")
-    echo(f"file     {one.path}")
-    for index, source in enumerate(one.about.sources):
+    compiled_map = try_map(load_named(name, config))
+    map_file = compiled_map.map
+    echo(f"{map_file.name}: {map_file.about.maker} {map_file.about.model}")
+    echo(f"file     {map_file.path}")
+    for index, source in enumerate(map_file.about.sources):
         revision = f", {source.revision}" if source.revision else ""
         echo(f"{'sources' if not index else '':8} {source.title}{revision}")
         echo(f"{'':8} {source.address}")
         if source.used_for:
-            echo(f"{'':8} for {source.used_for}")
-    echo(f"checked  {one.about.checked}; {_case_counts(one)}")
-    for index, note in enumerate(one.about.notes):
+            echo(f"{'':8} used for {source.used_for}")
+    echo(f"checked  {map_file.about.checked}; {_case_counts(map_file)}")
+    for index, note in enumerate(map_file.about.notes):
         echo(f"{'notes' if not index else '':8} {note}")
     echo()
     table = Table(box=None, pad_edge=False, header_style="bold")
     for title in ("tag", "at", "type", "unit", "scale", "write", "meaning"):
         table.add_column(title, no_wrap=title != "meaning")
-    for tag, spec in trial.device.tags.items():
+    for tag, spec in compiled_map.device.tags.items():
         table.add_row(
             tag,
             str(getattr(spec.model, "at", "")),
@@ -129,7 +130,7 @@ def print_map(name: str, config: Path) -> None:
 
 
 def available_maps(config: Path) -> Maps:
-    """Return the shipped device maps and those of the configuration."""
+    """Return the built-in device maps and those of the configuration."""
     from gateway.config.files import MAIN_FILE
     from gateway.config.maps import Maps
     from gateway.pipeline.plan.kinds import kinds
@@ -150,26 +151,26 @@ def load_named(name: str, config: Path) -> MapFile:
     return load_map(path)
 
 
-def _case_counts(one: MapFile) -> str:
-    counts = {kind: sum(case.example == kind for case, _ in one.cases) for kind in _EXAMPLES}
-    said = [f"{count} {_EXAMPLES[kind]}" for kind, count in counts.items() if count]
-    return f"{len(one.cases)} cases: {', '.join(said)}" if said else "no cases"
+def _case_counts(map_file: MapFile) -> str:
+    counts = {kind: sum(case.example == kind for case, _ in map_file.cases) for kind in _EXAMPLES}
+    parts = [f"{count} {_EXAMPLES[kind]}" for kind, count in counts.items() if count]
+    return f"{len(map_file.cases)} cases: {', '.join(parts)}" if parts else "no cases"
 
 
 def _meaning(spec: TagSpec) -> str:
-    """What the value is, and what its numbers and bits are."""
+    """Return a tag's description, followed by the names of its values and bits."""
     texts = ", ".join(f"{number} {text}" for number, text in (*spec.point.labels, *spec.point.flags))
     return ": ".join(filter(None, (spec.point.description, texts)))
 
 
 def _type(model: Any) -> str:
-    words = [getattr(model, "type_name", "")]
+    parts = [getattr(model, "type_name", "")]
     for key in ("length", "bit", "bits", "byte"):
         value = getattr(model, key, None)
         if value is not None:
-            words.append(f"{key} {'-'.join(map(str, value)) if isinstance(value, tuple) else value}")
+            parts.append(f"{key} {'-'.join(map(str, value)) if isinstance(value, tuple) else value}")
     order = getattr(model, "order", "ABCD")
-    return " ".join(words + ([order] if order != "ABCD" else []))
+    return " ".join(parts + ([order] if order != "ABCD" else []))
 
 
 def _scale(scale: Any) -> str:
@@ -199,31 +200,33 @@ def find_document_map(name: str, config: Path) -> Path | None:
 
 
 def print_document_map(path: Path) -> None:
-    """Print a map's sources, its notes, and the places that it ignores."""
+    """Print a document map's sources, its notes, and the fields that it ignores."""
     from gateway.config.documents import load_document_map
 
-    one = load_document_map(path)
-    echo(f"{path.stem}: {one.about.title}")
+    document_map = load_document_map(path)
+    echo(f"{path.stem}: {document_map.about.title}")
     echo(f"file     {path}")
-    _print_section("sources", [f"{source.title}: {source.address}" for source in one.about.sources])
-    _print_section("notes", one.about.notes)
+    _print_section("sources", [f"{source.title}: {source.address}" for source in document_map.about.sources])
+    _print_section("notes", document_map.about.notes)
     lines = []
-    for entry in one.shared.ignored:
+    for entry in document_map.shared.ignored:
         parts = f" (parts {' '.join(entry.parts)})" if entry.parts else ""
-        when = "".join(f" if {place} is {' or '.join(texts)}" for place, texts in entry.when.items())
-        lines += [" ".join(entry.at) + parts + when, f"  {entry.why}"]
-    _print_section("ignored", lines or ["the map lists nothing"])
+        conditions = "".join(
+            f" if {field_path} is {' or '.join(texts)}" for field_path, texts in entry.when.items()
+        )
+        lines += [" ".join(entry.at) + parts + conditions, f"  {entry.why}"]
+    _print_section("ignored", lines or ["none listed"])
 
 
 def print_coverage(name: str, files: Sequence[Path], config: Path) -> int:
-    """Print the places that a map does not carry over, never their values. Return the exit code."""
+    """Print the fields that a map does not convert, but never their values. Return the exit code."""
     from gateway.config.documents import load_document_map
     from gateway.pipeline.maps.coverage import MapCoverage
     from gateway.pipeline.translate.faults import nearest
 
     path = find_document_map(name, config)
     if path is None:
-        raise GatewayError(f"no map '{name}' for documents{nearest(name, _paths(config))}")
+        raise GatewayError(f"no document map '{name}'{nearest(name, _paths(config))}")
     coverage = MapCoverage(load_document_map(path), systems=_systems(config))
     is_complete = True
     for file in files:
@@ -242,21 +245,23 @@ def _print_document(coverage: MapCoverage, title: str, data: bytes) -> bool:
 
     try:
         if not coverage.translator.takes(data):
-            echo(f"{title}: the map does not apply to it")
+            echo(f"{title}: the map does not apply to this document")
             return True
         findings = coverage.check(data)
     except ValueError as error:
-        echo(f"{title}: refused: {error}")
+        echo(f"{title}: rejected: {error}")
         return False
     counts = Counter(finding.outcome for finding in findings)
     echo(f"{title}: {', '.join(f'{counts[outcome]} {outcome.value}' for outcome in Outcome)}")
     by_reason: dict[str, list[str]] = {}
-    for value, outcome, why in findings:
+    for value, outcome, reason in findings:
         if outcome is not Outcome.CARRIED:
-            by_reason.setdefault(why, []).append(value.place)
+            by_reason.setdefault(reason, []).append(value.place)
     if dropped := by_reason.pop("", None):
         _print_section("dropped", [" ".join(dropped)])
-    lines = [line for why, places in by_reason.items() for line in (" ".join(places), f"  {why}")]
+    lines = [
+        line for reason, field_paths in by_reason.items() for line in (" ".join(field_paths), f"  {reason}")
+    ]
     _print_section("ignored", lines)
     return not dropped
 

@@ -14,8 +14,10 @@ from gateway.terminal.control_options import BY_OPTION, Command, state_option
 from gateway.terminal.text import echo
 
 _STATE: Final = state_option()
-_WHY: Final = click.option("--why", default="", help="The reason, in a few words.")
-_FOR: Final = click.option("--for", "duration", metavar="DURATION", help="End after this time, such as 8h.")
+_WHY: Final = click.option("--why", default="", help="Short reason for the override.")
+_FOR: Final = click.option(
+    "--for", "duration", metavar="DURATION", help="End the override after this time, such as 8h."
+)
 
 
 def _options(command: Command) -> Command:
@@ -24,14 +26,15 @@ def _options(command: Command) -> Command:
     return command
 
 
-@click.command(short_help="Replace the value of a tag by hand.")
+@click.command(short_help="Override the value of a tag manually.")
 @click.argument("tag")
 @click.argument("value")
 @_options
 def substitute(tag: str, value: str, state: Path | None, **fields: str | None) -> None:
-    """Show VALUE instead of the device's value of TAG (DEVICE/TAG), until `gateway release`.
+    """Override the value of TAG (DEVICE/TAG) with VALUE.
 
-    Its quality is uncertain/substituted. Write `--` in front of a negative number.
+    The override lasts until `gateway release`, and its quality is uncertain/substituted. Put `--` before a
+    negative number.
     """
     _ask("PUT", tag, state, do="substitute", value=value, **fields)
 
@@ -40,28 +43,38 @@ def substitute(tag: str, value: str, state: Path | None, **fields: str | None) -
 @click.argument("tag")
 @_options
 def block(tag: str, state: Path | None, **fields: str | None) -> None:
-    """Take TAG (DEVICE/TAG) out of service until `gateway release`: bad/blocked, and no commands."""
+    """Take TAG (DEVICE/TAG) out of service.
+
+    Until `gateway release`, its quality is bad/blocked and commands to it are rejected.
+    """
     _ask("PUT", tag, state, do="block", **fields)
 
 
-@click.command(short_help="Refuse commands to a tag.")
+@click.command(short_help="Reject commands to a tag.")
 @click.argument("tag")
 @_options
 def inhibit(tag: str, state: Path | None, **fields: str | None) -> None:
-    """Refuse all commands to TAG (DEVICE/TAG) until `gateway release`. Its value is still read."""
+    """Reject all commands to TAG (DEVICE/TAG).
+
+    This lasts until `gateway release`. The tag's value is still read.
+    """
     _ask("PUT", tag, state, do="inhibit", **fields)
 
 
-@click.command(short_help="List manual overrides, or end them.")
+@click.command(short_help="List or release manual overrides.")
 @click.argument("tag", required=False)
-@click.option("--all", "is_all", is_flag=True, help="End all manual overrides.")
+@click.option("--all", "is_all", is_flag=True, help="Release all manual overrides.")
 @_WHY
 @BY_OPTION
 @_STATE
-def release(tag: str | None, is_all: bool, why: str, by: str, state: Path | None) -> None:  # noqa: FBT001 - click
-    """End the manual overrides of TAG (DEVICE/TAG). Without TAG: list all overrides."""
+# click
+def release(tag: str | None, is_all: bool, why: str, by: str, state: Path | None) -> None:  # noqa: FBT001
+    """Release the manual overrides of TAG (DEVICE/TAG).
+
+    Without TAG, list all overrides.
+    """
     if tag is not None and is_all:
-        raise click.UsageError("found TAG and --all, expected one of them")
+        raise click.UsageError("found both TAG and --all, expected only one of them")
     if tag is None and not is_all:
         _ask("GET", None, state)
     else:
@@ -77,13 +90,16 @@ def _ask(method: str, tag: str | None, state: Path | None, **fields: str | None)
 
 
 def ask(method: str, tag: str | None, state: Path | None, fields: Mapping[str, str]) -> list[str]:
-    """What holds then, a line each. Raises `GatewayError` with what the gateway says, or why it does not."""
+    """Send an override request and return one line per override that is then active.
+
+    Raises `GatewayError`.
+    """
     from gateway.api.operators import PATH
     from gateway.pipeline.views.interventions import InterventionList
     from gateway.terminal.control_client import call
 
     target = PATH if tag is None else f"{PATH}/{quote(tag)}"
-    held = msgspec.json.decode(call(method, target, state, fields), type=InterventionList).interventions
-    if not held:
-        return ["nothing is held" if tag in {None, "*/*"} else f"{tag} is free"]
-    return [one.said() for one in held]
+    overrides = msgspec.json.decode(call(method, target, state, fields), type=InterventionList).interventions
+    if not overrides:
+        return ["no manual overrides" if tag in {None, "*/*"} else f"{tag} has no manual override"]
+    return [override.said() for override in overrides]

@@ -1,4 +1,4 @@
-"""`gateway plan`: the load of a configuration on links, uplinks and disk."""
+"""`gateway plan`: estimates the load of a configuration on links, uplinks and disk."""
 
 from __future__ import annotations
 
@@ -21,36 +21,39 @@ if TYPE_CHECKING:
     from gateway.terminal.console import Console
 
 
-@click.command(short_help="Show the load on links, lines and disk, and how long buffers last.")
+@click.command(short_help="Estimate link, network and disk load.")
 @config_argument
 @click.option(
-    "--answer-time", default="10ms", show_default=True, help="Duration of one request on your links."
+    "--answer-time", default="10ms", show_default=True, help="Response time of one request on your links."
 )
 @click.option(
     "--share",
     default="10%",
     show_default=True,
-    help="Share of the values that usually change between two scans.",
+    help="Percentage of values that typically change between two scans.",
 )
-@click.option("--card", default="32GB", show_default=True, help="Size of the disk with the journal.")
-@click.option("--endurance", metavar="TBW", help="How much can be written to it in its life: 100TBW.")
+@click.option("--card", default="32GB", show_default=True, help="Size of the disk that holds the journal.")
+@click.option("--endurance", metavar="TBW", help="Write endurance of that disk: 100TBW.")
 def plan(config: Path, answer_time: str, share: str, card: str, endurance: str | None) -> None:
-    """Show what the configuration in DIR takes of links, lines and disk, and how long buffers last."""
+    """Estimate the load of the configuration in DIR.
+
+    Shows the load on links, network links and disk, and how long the buffers last.
+    """
     from gateway.cli.wear_report import StorageMedium, print_wear
     from gateway.config.load import load
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.costs import link_costs
     from gateway.pipeline.plan.kinds import kinds
 
-    compiled, answer_ns = compile_site(load(config, kinds())), parse_duration_ns(answer_time)
-    life = None if endurance is None else _size(endurance.upper().removesuffix("W"))
-    costs = link_costs(compiled, answer_ns=answer_ns)
-    print_plan(compiled, costs, answer_ns=answer_ns)
+    compiled, response_ns = compile_site(load(config, kinds())), parse_duration_ns(answer_time)
+    endurance_bytes = None if endurance is None else _size(endurance.upper().removesuffix("W"))
+    costs = link_costs(compiled, answer_ns=response_ns)
+    print_plan(compiled, costs, answer_ns=response_ns)
     print_data(compiled, costs, share=_share(share))
     print_wear(
         compiled,
         costs,
-        card=StorageMedium(_size(card), life),
+        card=StorageMedium(_size(card), endurance_bytes),
         share=_share(share),
     )
 
@@ -73,7 +76,7 @@ def _share(text: str) -> float:
     except ValueError:
         share = -1.0
     if not (text.endswith("%") and 0 < share <= 1):
-        raise click.BadParameter(f"found {text!r}, expected a share such as 10%")
+        raise click.BadParameter(f"found {text!r}, expected a percentage such as 10%")
     return share
 
 
@@ -108,8 +111,8 @@ def print_plan(compiled: Compiled, costs: list[LinkCost], *, answer_ns: int) -> 
     if costs:
         console.print(table)
         console.print(
-            f"busy: share of the time with a request in progress, if one takes {answer_ns / 1e6:g} ms "
-            "(--answer-time), plus the frames on serial lines",
+            f"busy: share of the time with a request in flight, assuming {answer_ns / 1e6:g} ms per request "
+            "(--answer-time), plus the frame times on serial lines",
             style="dim",
             highlight=False,
         )
@@ -158,7 +161,9 @@ def _period(duration_ns: int) -> str:
 def print_data(
     compiled: Compiled, costs: list[LinkCost], *, share: float, console: Console | None = None
 ) -> None:
-    """A table of the rules, then a warning for each budget that will not last."""
+    """Print the monthly data volume of each rule, then a warning for each uplink that would exceed its
+    budget.
+    """
     from gateway.pipeline.plan.data import by_uplink, data_of
     from gateway.terminal.console import Console
 
@@ -166,12 +171,12 @@ def print_data(
     worst, usual = data_of(compiled, costs, share=1.0), data_of(compiled, costs, share=share)
     if not worst:
         return
-    some = f"{share * 100:.3g}%"
+    share_label = f"{share * 100:.3g}%"
     console.print()
-    console.print(_table(worst, usual, some))
+    console.print(_table(worst, usual, share_label))
     console.print(
         "data: IP packets in both directions, as providers count them. all: every value changes in each "
-        f"scan; {some}: this share does (--share).",
+        f"scan; {share_label}: this share of the values changes (--share).",
         style="dim",
         highlight=False,
     )
@@ -183,12 +188,13 @@ def print_data(
         if needed > budget.size_bytes:
             needs = f"{size(round(needed))} a {'month' if budget.month else 'day'}"
             echo(
-                f"warning: uplink {name} takes {needs} if {some} of the values change, more than its budget "
-                f"of {size(budget.size_bytes)}: report less (report: min; deadband), or set on_slow_line"
+                f"warning: uplink {name} needs {needs} if {share_label} of the values change, more than its "
+                f"budget of {size(budget.size_bytes)}: report less (report: min; deadband), or set "
+                "on_slow_line"
             )
 
 
-def _table(worst: list[RuleData], usual: list[RuleData], some: str) -> Table:
+def _table(worst: list[RuleData], usual: list[RuleData], share_label: str) -> Table:
     from rich.table import Table
 
     from gateway.pipeline.plan.data import by_uplink
@@ -196,13 +202,20 @@ def _table(worst: list[RuleData], usual: list[RuleData], some: str) -> Table:
     table = Table(box=None, pad_edge=False, header_style="bold")
     table.add_column("uplink", no_wrap=True)
     table.add_column("rule", no_wrap=True, overflow="ellipsis", max_width=32)
-    for title in ("all: data a month", f"{some}: data a month"):
+    for title in ("all: data per month", f"{share_label}: data per month"):
         table.add_column(title, justify="right", no_wrap=True)
-    totals, few_totals = dict(by_uplink(worst)), dict(by_uplink(usual))
+    totals, typical_totals = dict(by_uplink(worst)), dict(by_uplink(usual))
     for name, total in totals.items():
-        table.add_row(name, "", size(round(total)), size(round(few_totals[name])), style="bold")
-        for one, few in zip(worst, usual, strict=True):
-            if one.uplink == name:
-                about = one.about if one.index is None else f"{one.index} {one.about}"
-                table.add_row("", about, size(round(one.bytes_per_month)), size(round(few.bytes_per_month)))
+        table.add_row(name, "", size(round(total)), size(round(typical_totals[name])), style="bold")
+        for worst_rule, typical_rule in zip(worst, usual, strict=True):
+            if worst_rule.uplink == name:
+                about = (
+                    worst_rule.about if worst_rule.index is None else f"{worst_rule.index} {worst_rule.about}"
+                )
+                table.add_row(
+                    "",
+                    about,
+                    size(round(worst_rule.bytes_per_month)),
+                    size(round(typical_rule.bytes_per_month)),
+                )
     return table

@@ -1,4 +1,4 @@
-"""`gateway points`."""
+"""`gateway points`: exports the signal list of a configuration."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from gateway.terminal.parameters import config_argument
 from gateway.terminal.text import echo
 
 
-@click.command(short_help="Write the signal list of a configuration.")
+@click.command(short_help="Export the signal list of a configuration.")
 @config_argument
 @click.option(
     "--format",
@@ -20,14 +20,19 @@ from gateway.terminal.text import echo
     type=click.Choice(["csv", "xlsx"]),
     default="csv",
     show_default=True,
-    help="For a program, or for Excel.",
+    help="Output format.",
 )
 @click.option(
-    "--out", type=click.Path(path_type=Path, dir_okay=False), metavar="FILE", help="Default: standard output."
+    "--out",
+    type=click.Path(path_type=Path, dir_okay=False),
+    metavar="FILE",
+    help="Output file. Default: standard output.",
 )
 def points(config: Path, form: str, out: Path | None) -> None:
-    """Write the signal list of the configuration in DIR: each tag with its description, its source, and its
-    address on each server."""
+    """Export the signal list of the configuration in DIR.
+
+    It lists each tag with its description, its source, and its address on each server.
+    """
     from gateway.config.found_tags import origins
     from gateway.config.load import load
     from gateway.pipeline.plan.compiled import compile_site
@@ -41,7 +46,7 @@ def points(config: Path, form: str, out: Path | None) -> None:
     if form == "csv":
         data = csv_table(signals.heads, signals.rows)
     elif out is None and sys.stdout.isatty():
-        raise GatewayError("a workbook is no text for a terminal: --out points.xlsx writes it to a file")
+        raise GatewayError("cannot write a workbook to a terminal: use --out points.xlsx")
     else:
         data = workbook("signals", signals.heads, signals.rows)
     for line in origins(site.devices.values()):

@@ -1,4 +1,4 @@
-"""`gateway run`."""
+"""`gateway run`: starts the gateway process."""
 
 from __future__ import annotations
 
@@ -23,20 +23,23 @@ from gateway.terminal.parameters import config_argument
 @click.option(
     "--state",
     type=click.Path(path_type=Path, file_okay=False),
-    help="Directory of the journal and the audit. Default: $STATE_DIRECTORY, else ./state.",
+    help="State directory for the journal and the audit log. Default: $STATE_DIRECTORY, otherwise ./state.",
 )
 @click.option(
     "--log-level",
     type=click.Choice(["debug", "info", "warning", "error"]),
     default="info",
     show_default=True,
-    help="Lowest level of log lines.",
+    help="Minimum log level.",
 )
 def run(config: Path, state: Path | None, log_level: str) -> None:
-    """Run the gateway with the configuration in DIR, until Ctrl-C or SIGTERM."""
+    """Run the gateway with the configuration in DIR.
+
+    It runs until Ctrl-C or SIGTERM.
+    """
     from gateway.aio.heap import LongLived, expect_much
 
-    expect_much()  # also of the modules that follow
+    expect_much()  # call this first, so that it also covers the imports below
 
     from gateway.aio.clock import SystemClock
     from gateway.aio.logs import set_up_logs
@@ -47,32 +50,39 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
     from gateway.runtime.runtime import EXIT_RESTART, Gateway
 
     set_up_logs(level=log_level.upper())
-    faulthandler.enable(2)  # the watchdog ends us with SIGABRT: the log then shows where each thread was
-    home = state or state_directory()
-    _run_requested_steps(config, home)
+    # the watchdog kills the process with SIGABRT: the log then shows each thread's traceback
+    faulthandler.enable(2)
+    state_dir = state or state_directory()
+    _run_requested_steps(config, state_dir)
     startup = None
-    if configuration_change(home).exists():
+    if configuration_change(state_dir).exists():
         from gateway.change.startup import prepare_start
         from gateway.runtime.systemd import START_S, set_watchdog
 
-        set_watchdog(START_S)  # it stays armed across a restart in place, and a slow start is no failed one
-        startup = prepare_start(home)
+        # the watchdog stays armed across an in-place restart, and must allow a slow start
+        set_watchdog(START_S)
+        startup = prepare_start(state_dir)
     for kind in missing_drivers():
-        logging.getLogger("gateway").warning("a driver has no folder any more", extra={"driver": kind})
+        logging.getLogger("gateway").warning("a driver's folder is missing", extra={"driver": kind})
 
     gateway: Gateway | None = None
 
     async def main() -> int:
         nonlocal gateway
-        gateway = Gateway(config, state=home, clock=SystemClock(), loaded=LongLived().settle, startup=startup)
-        return await gateway.run(load(config, kinds(state=home)))  # kept by nobody else: a reload replaces it
+        gateway = Gateway(
+            config, state=state_dir, clock=SystemClock(), loaded=LongLived().settle, startup=startup
+        )
+        # keep no reference to the site: a reload replaces it
+        return await gateway.run(load(config, kinds(state=state_dir)))
 
     def fall_back(reason: str) -> None:
-        """Start again with the previous configuration, if the trial start of a transaction has failed."""
+        """Restart with the previous configuration if the gateway failed to start with one that is pending
+        confirmation.
+        """
         if startup is not None and startup.trial is not None and (gateway is None or not gateway.is_started):
             from gateway.change.startup import record_start_failure
 
-            record_start_failure(home, startup.trial, reason)
+            record_start_failure(state_dir, startup.trial, reason)
             _start_again()
 
     try:
@@ -88,7 +98,10 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
 
 
 def _run_requested_steps(config: Path, state: Path) -> None:
-    """Call each `Feature.before_start` whose file exists. An error ends the start: the state may be unfit."""
+    """Call each `Feature.before_start` hook whose trigger file exists.
+
+    An error aborts the start, as the state may be inconsistent.
+    """
     from gateway.config.features import features
     from gateway.config.packages import loaded
 
@@ -99,7 +112,7 @@ def _run_requested_steps(config: Path, state: Path) -> None:
 
 
 def _start_again() -> None:
-    """Replace this process, so that it needs no service manager and keeps its process ID."""
-    logging.shutdown()  # writes the lines that are still queued
+    """Re-execute this process, which needs no service manager and keeps the process ID."""
+    logging.shutdown()  # flush the queued log records
     sys.stderr.flush()
-    os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - as it was started
+    os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - same command line

@@ -1,4 +1,4 @@
-"""`gateway service install|uninstall|status`, and the reload that the unit runs."""
+"""`gateway service install|uninstall|status`, and the reload command that the systemd unit runs."""
 
 from __future__ import annotations
 
@@ -18,20 +18,26 @@ from gateway.terminal.text import echo
 if TYPE_CHECKING:
     from gateway.cli.service_install import HostSystem
 
-_DRY: str = "Change nothing; show what would be done."
-RELOAD_S: Final = 280.0  # less than TimeoutStartSec, after which systemd would end this command
+_DRY: str = "Show what would be done without changing anything."
+RELOAD_S: Final = 280.0  # less than TimeoutStartSec, after which systemd would kill this command
 
 
 @click.group()
 def service() -> None:
-    """Run the gateway of this virtual environment under systemd. The Debian package does this by itself."""
+    """Manage the gateway's systemd service.
+
+    Runs the gateway of this virtual environment under systemd. The Debian package does this automatically.
+    """
 
 
 @service.command(short_help="Install and start the systemd service.")
 @click.argument("config", type=click.Path(path_type=Path), metavar="DIR")
 @click.option("--dry-run", "is_dry", is_flag=True, help=_DRY)
-def install(config: Path, is_dry: bool) -> None:  # noqa: FBT001 - click hands flags over as they are
-    """Install and start a systemd service with the configuration in DIR. Run it again after an update."""
+def install(config: Path, is_dry: bool) -> None:  # noqa: FBT001 - a click flag
+    """Install and start the systemd service.
+
+    It uses the configuration in DIR. Run this command again after an update.
+    """
     from gateway.cli.service_install import execute, install_steps, problems, this_program
     from gateway.config.load import load
     from gateway.pipeline.plan.compiled import compile_site
@@ -40,52 +46,68 @@ def install(config: Path, is_dry: bool) -> None:  # noqa: FBT001 - click hands f
     host = _host()
     config = config.absolute()
     program = this_program()
-    if found := problems(program, config, host):
-        raise GatewayError("cannot install:\n  " + "\n  ".join(found))
+    if blockers := problems(program, config, host):
+        raise GatewayError("cannot install:\n  " + "\n  ".join(blockers))
     try:
         compile_site(load(config, kinds()))
     except ConfigError as error:
-        raise ConfigError(f"{error}\nnothing was installed: mend the configuration first") from error
+        raise ConfigError(f"{error}\nnothing was installed: fix the configuration first") from error
     _require_root(is_dry=is_dry)
     execute(install_steps(program, config), host, is_dry=is_dry, say=click.echo)
-    echo(_after(is_dry=is_dry, text="it runs: gateway service status, journalctl -u edge-gateway -f"))
+    echo(
+        _after(
+            is_dry=is_dry,
+            text="the service is running; see gateway service status or journalctl -u edge-gateway -f",
+        )
+    )
 
 
-@service.command(short_help="Remove the service; its data stay.")
-@click.option("--purge", "is_purge", is_flag=True, help="Delete journal, audit and user too.")
+@service.command(short_help="Remove the service, keeping its data.")
+@click.option(
+    "--purge", "is_purge", is_flag=True, help="Also delete the journal, the audit log and the service user."
+)
 @click.option("--dry-run", "is_dry", is_flag=True, help=_DRY)
-def uninstall(is_purge: bool, is_dry: bool) -> None:  # noqa: FBT001 - click hands flags over as they are
-    """Stop and remove the service. Its data stay, unless --purge is given."""
+def uninstall(is_purge: bool, is_dry: bool) -> None:  # noqa: FBT001 - a click flag
+    """Stop and remove the service.
+
+    Its data is kept unless --purge is given.
+    """
     from gateway.cli.service_install import PACKAGED_UNIT, STATE, UNIT_FILE, execute, uninstall_steps
 
     host = _host()
     if not host.at(UNIT_FILE).exists():
-        how = "apt-get remove edge-gateway" if host.at(PACKAGED_UNIT).exists() else "nothing to do"
-        raise GatewayError(f"{UNIT_FILE} is not there, so `service install` was not used here: {how}")
+        advice = "apt-get remove edge-gateway" if host.at(PACKAGED_UNIT).exists() else "nothing to do"
+        raise GatewayError(f"{UNIT_FILE} does not exist, so `service install` was not used here: {advice}")
     _require_root(is_dry=is_dry)
     execute(uninstall_steps(host, is_purge=is_purge), host, is_dry=is_dry, say=click.echo)
-    kept = "all of it is gone but the configuration" if is_purge else f"what it kept stays in {STATE}"
-    echo(_after(is_dry=is_dry, text=kept))
+    outcome = "removed everything except the configuration" if is_purge else f"its data remains in {STATE}"
+    echo(_after(is_dry=is_dry, text=outcome))
 
 
-@service.command(short_help="Show whether the service runs, and what is wrong.")
+@service.command(short_help="Show the service's state and any problems.")
 def status() -> None:
-    """Show whether the service runs, what is wrong and what to do; exit 1 if something is."""
+    """Show the service's state and any problems.
+
+    Each problem comes with a suggested fix. The exit code is 1 if there are problems.
+    """
     from gateway.cli.service_status import look
 
     report = look(_host())
     for line in report.lines:
         echo(line)
     for finding in report.findings:
-        echo(f"  wrong     {finding.found}")
-        echo(f"  do        {finding.do}")
+        echo(f"  problem   {finding.found}")
+        echo(f"  fix       {finding.do}")
     raise SystemExit(1 if report.findings else 0)
 
 
 @service.command(hidden=True)
 @click.argument("pid", type=click.IntRange(min=1))
 def reload(pid: int) -> None:
-    """For the unit: reload the gateway with this process id; exit 78 if it refuses the configuration."""
+    """Reload the gateway with process ID PID.
+
+    The systemd unit runs this command. The exit code is 78 if the configuration is rejected.
+    """
     from gateway.disk.state_directory import state_directory
 
     reload_gateway(state_directory(), pid)
@@ -100,7 +122,7 @@ def _host() -> HostSystem:
 def _require_root(*, is_dry: bool) -> None:
     if not is_dry and os.geteuid() != 0:
         raise GatewayError(
-            "this changes the system: type sudo in front, or --dry-run behind to see what it does"
+            "this command changes the system: run it with sudo, or add --dry-run to see what it would do"
         )
 
 
@@ -109,7 +131,7 @@ def _after(*, is_dry: bool, text: str) -> str:
 
 
 def reload_gateway(state: Path, pid: int) -> None:
-    """Return when the reload has ended. Raises `ConfigError` with the errors, or `GatewayError`.
+    """Reload the gateway and wait for the result. Raises `ConfigError` with the errors, or `GatewayError`.
 
     A gateway of an earlier release, or one without a control socket, gets SIGHUP and reports no result.
     """
@@ -131,7 +153,7 @@ def reload_gateway(state: Path, pid: int) -> None:
     if response.status != 200:
         raise GatewayError(f"the reload failed: {response.body.decode(errors='replace')}")
     if errors := msgspec.json.decode(response.body, type=ReloadResult).errors:
-        raise ConfigError("\n".join((*errors, "the configuration is refused; the previous one still runs")))
+        raise ConfigError("\n".join((*errors, "configuration rejected; the previous one is still running")))
     return None
 
 

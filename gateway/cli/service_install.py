@@ -1,7 +1,7 @@
-"""`gateway service`: a virtual environment becomes a service of systemd.
+"""`gateway service`: installs a virtual environment as a systemd service.
 
-The Debian package needs none of this: it brings the same unit. Every step is said before it is taken, and
-with `--dry-run` only said.
+The Debian package does not need this, as it ships the same unit. Each step is printed before it is executed;
+with `--dry-run` it is only printed.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ UNIT: Final = f"{NAME}.service"
 BUS_UNIT: Final = f"{NAME}-can@.service"
 CONSOLE_UNIT: Final = f"{NAME}-console.service"
 STORAGE_UNIT: Final = f"{NAME}-storage.service"
-STORAGE_START: Final = f"{NAME}-storage.path"  # starts it once the gateway offers its store
+STORAGE_START: Final = f"{NAME}-storage.path"  # starts the storage unit once the gateway offers its store
 INSTALLER_UNIT: Final = f"{NAME}-installer.service"
 FLEET_UNITS: Final = (f"{NAME}-agent.service", f"{NAME}-fleet-server.service", INSTALLER_UNIT)
 FLEET_STARTS: Final = tuple(unit.replace(".service", ".path") for unit in FLEET_UNITS)
@@ -41,57 +41,63 @@ PACKAGED_UNIT: Final = Path("/usr/lib/systemd/system") / UNIT
 USER_FILE: Final = Path("/etc/sysusers.d") / f"{NAME}.conf"
 STATE: Final = Path("/var/lib") / NAME
 PROGRAMS: Final = Path("/opt") / NAME
-COMMAND_S: Final = 120.0  # a start may wait for the network; TimeoutStartSec of the unit is longer on purpose
+# a start may wait for the network; the unit's TimeoutStartSec is deliberately longer
+COMMAND_S: Final = 120.0
 CONSOLE_STATE: Final = Path("/var/lib") / f"{NAME}-console"
 STORAGE_STATE: Final = Path("/var/lib") / f"{NAME}-storage"
 _PACKAGED_PROGRAM: Final = "/opt/edge-gateway/bin/gateway"
-_PACKAGE_ITSELF: Final = "/opt/edge-gateway/libexec/gateway"  # whichever release is current
-_LAUNCH: Final = "/opt/edge-gateway/bin/launch"  # of releases, which only the Debian package has
+_PACKAGE_ITSELF: Final = "/opt/edge-gateway/libexec/gateway"  # independent of the current release
+_LAUNCH: Final = "/opt/edge-gateway/bin/launch"  # release launcher, only in the Debian package
 _PACKAGED_COMMAND: Final = "/opt/edge-gateway/bin/gateway run /etc/edge-gateway"
 _PACKAGED_CREDENTIALS: Final = f"gateway:/etc/edge-gateway/{FOLDER}"
-_OUT_OF_REACH: Final = (Path("/root"), Path("/tmp"), Path("/var/tmp"), Path("/run/user"))  # noqa: S108 - refused
+# refused
+_OUT_OF_REACH: Final = (Path("/root"), Path("/tmp"), Path("/var/tmp"), Path("/run/user"))  # noqa: S108
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """What a command said."""
+    """The exit code and output of a command."""
 
     code: int
     text: str
 
 
 def run_command(*command: str) -> Answer:
-    """Both outputs together. A program that is missing, or too slow, is an answer too."""
+    """Run a command and return its exit code and combined output.
+
+    A missing program gives 127, a timeout 124.
+    """
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_S, check=False)  # noqa: S603 - our own words
+        # our own words
+        done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_S, check=False)  # noqa: S603
     except FileNotFoundError:
-        return Answer(127, f"{command[0]} is not there")
+        return Answer(127, f"{command[0]}: command not found")
     except subprocess.TimeoutExpired:
-        return Answer(124, f"{' '.join(command)} takes longer than {COMMAND_S:g} s")
+        return Answer(124, f"{' '.join(command)} timed out after {COMMAND_S:g} s")
     return Answer(done.returncode, (done.stdout + done.stderr).strip())
 
 
 class HostSystem(msgspec.Struct, frozen=True):
-    """The machine: where its files are, what runs commands."""
+    """The machine to operate on: its file system root and the function that runs commands."""
 
     root: Path = Path("/")
     run: Callable[..., Answer] = run_command
 
     def at(self, path: Path) -> Path:
-        """Where a path of the machine is."""
+        """Return the location of an absolute path below `root`."""
         return self.root / path.relative_to("/")
 
 
 class Step(msgspec.Struct, frozen=True):
-    """One thing that is done, and why."""
+    """One installation step and its description."""
 
     why: str
     command: tuple[str, ...] = ()
     write: tuple[Path, str] | None = None
-    make: Path | None = None  # a folder that only root looks into
+    make: Path | None = None  # a directory to create with mode 700
     remove: tuple[Path, ...] = ()
 
     def words(self) -> list[str]:
-        """What a person would have to do instead."""
+        """Return the step's actions as lines for display, mostly as shell commands."""
         lines = [" ".join(self.command)] if self.command else []
         if self.write is not None:
             lines.append(f"write {self.write[0]}")
@@ -100,7 +106,7 @@ class Step(msgspec.Struct, frozen=True):
         return lines + [f"rm -rf {path}" for path in self.remove]
 
     def take(self, host: HostSystem) -> None:
-        """Raises `GatewayError`, which names the step."""
+        """Execute the step. Raise `GatewayError`, naming the step, if it fails."""
         try:
             if self.write is not None:
                 path = host.at(self.write[0])
@@ -113,10 +119,10 @@ class Step(msgspec.Struct, frozen=True):
         except OSError as error:
             raise GatewayError(f"{self.why}: {error.filename}: {error.strerror}") from error
         if self.command:
-            answer = host.run(*self.command)
-            if answer.code:
+            result = host.run(*self.command)
+            if result.code:
                 raise GatewayError(
-                    f"{self.why}: `{' '.join(self.command)}` says: {answer.text or answer.code}"
+                    f"{self.why}: `{' '.join(self.command)}` failed: {result.text or result.code}"
                 )
 
 
@@ -130,17 +136,20 @@ def _remove(path: Path) -> None:
 
 
 def shipped(name: str) -> str:
-    """A file of `systemd/`, beside the sources or where the package carries it. Raises `GatewayError`."""
+    """Return the text of a file in `systemd/`, from the source tree or the installed package.
+
+    Raises `GatewayError`.
+    """
     package = Path(gateway.__file__).parent
-    places = (package.parent / "systemd" / name, package / "share" / "systemd" / name)
-    for place in places:
-        if place.is_file():
-            return place.read_text()
-    raise GatewayError(f"{name} is missing, expected at {places[0]} or {places[1]}")
+    candidates = (package.parent / "systemd" / name, package / "share" / "systemd" / name)
+    for candidate in candidates:
+        if candidate.is_file():
+            return candidate.read_text()
+    raise GatewayError(f"{name} is missing, expected at {candidates[0]} or {candidates[1]}")
 
 
 def unit_text(program: Path, config: Path) -> str:
-    """The unit of this environment and configuration: what the package has, with other paths."""
+    """Return the gateway's unit file with the paths of this environment and configuration."""
     text = "".join(line for line in shipped(UNIT).splitlines(keepends=True) if _LAUNCH not in line)
     text = text.replace(_PACKAGED_COMMAND, f"{_quoted(program)} run {_quoted(config)}")
     text = text.replace(_PACKAGE_ITSELF, _quoted(program))
@@ -152,7 +161,7 @@ def unit_text(program: Path, config: Path) -> str:
 
 
 def beside_text(unit: str, program: Path, config: Path) -> str:
-    """The unit of a program beside the gateway, with the paths of this environment and configuration."""
+    """Return a companion program's unit file with the paths of this environment and configuration."""
     text = shipped(unit).replace(f"{_LAUNCH} last-good", _PACKAGED_PROGRAM)
     text = re.sub(
         f"/etc/{NAME}(/{FOLDER})?", lambda path: _quoted(config / FOLDER if path[1] else config), text
@@ -164,108 +173,122 @@ def beside_text(unit: str, program: Path, config: Path) -> str:
 
 
 def install_steps(program: Path, config: Path) -> list[Step]:
-    """In order."""
+    """Return the installation steps in order."""
     started = (UNIT, CONSOLE_UNIT, STORAGE_START, *FLEET_STARTS, RESET_START)
     return [
-        Step("the service gets a user of its own, in the group of serial ports",
+        Step("define a dedicated service user in the serial port group",
              write=(USER_FILE, shipped(f"{NAME}.sysusers"))),
-        Step("that user is made", command=("systemd-sysusers", str(USER_FILE))),
-        Step("secrets: a file NAME in this folder is `credential:NAME` in the configuration",
+        Step("create the user", command=("systemd-sysusers", str(USER_FILE))),
+        Step("create the secrets folder: a file NAME in it is `credential:NAME` in the configuration",
              make=config / FOLDER),
-        Step("engineers may change the configuration over the console",
+        Step("allow engineers to change the configuration through the console",
              command=("chgrp", NAME, str(config))),
-        Step("for that the gateway may write there", command=("chmod", "g+w", str(config))),
-        Step("the unit says what runs, and what it may touch", write=(UNIT_FILE, unit_text(program, config))),
-        Step("network interfaces of field buses are set up by root, where you enable that",
+        Step("give the gateway write access to the configuration", command=("chmod", "g+w", str(config))),
+        Step("install the gateway's unit, which defines what runs and what it "
+        "may access", write=(UNIT_FILE, unit_text(program, config))),
+        Step("install the unit that sets up fieldbus network interfaces as root, if you enable it",
              write=(UNIT_FILE.with_name(BUS_UNIT), shipped(BUS_UNIT))),
-        Step("the web console runs apart, as another user",
+        Step("install the web console's unit, which runs as a separate user",
              write=(UNIT_FILE.with_name(CONSOLE_UNIT), beside_text(CONSOLE_UNIT, program, config))),
-        Step("so does the storage platform",
+        Step("install the storage platform's unit, which also runs as a separate user",
              write=(UNIT_FILE.with_name(STORAGE_UNIT), beside_text(STORAGE_UNIT, program, config))),
-        Step("which starts once `storage` is in the configuration",
+        Step("start the storage platform once `storage` is in the configuration",
              write=(UNIT_FILE.with_name(STORAGE_START), shipped(STORAGE_START))),
-        *(Step("a part of the fleet, which runs only where `fleet` is in the configuration",
+        *(Step("install a fleet unit, which runs only if `fleet` is in the configuration",
                write=(UNIT_FILE.with_name(unit), beside_text(unit, program, config)))
           for unit in (*FLEET_UNITS, *FLEET_STARTS, ENROL_UNIT, STICK_UNIT)),
-        *(Step("root completes a factory reset",
+        *(Step("install a unit that completes a factory reset as root",
                write=(UNIT_FILE.with_name(unit), beside_text(unit, program, config)))
           for unit in (RESET_UNIT, RESET_START)),
-        Step("sticks with updates are mounted", write=(STICK_RULES, shipped(f"{NAME}-stick.rules"))),
-        Step("maps and firmware from the fleet lie here", command=("mkdir", "-p", "-m755", str(PROGRAMS))),
-        Step("systemd reads the unit", command=("systemctl", "daemon-reload")),
-        Step("it starts at every boot",
+        Step("install the udev rule that mounts USB sticks "
+        "with updates", write=(STICK_RULES, shipped(f"{NAME}-stick.rules"))),
+        Step("create the directory for maps and firmware from "
+        "the fleet", command=("mkdir", "-p", "-m755", str(PROGRAMS))),
+        Step("reload the systemd units", command=("systemctl", "daemon-reload")),
+        Step("enable the service at boot",
              command=("systemctl", "enable", *started, INSTALLER_UNIT, ENROL_UNIT)),
-        Step("and now; this returns once everything is wired",
+        Step("start the service and wait until it is ready",
              command=("systemctl", "restart", *started)),
-        Step("parts of the fleet that run start anew", command=("systemctl", "try-restart", *FLEET_UNITS)),
+        Step("restart the fleet units that are running", command=("systemctl", "try-restart", *FLEET_UNITS)),
     ]  # fmt: skip
 
 
 def uninstall_steps(host: HostSystem, *, is_purge: bool) -> list[Step]:
-    """In order. Without purge the values, the user and the configuration stay."""
+    """Return the removal steps in order.
+
+    Without `is_purge`, the data and the users are kept. The configuration always is.
+    """
     units = (*FLEET_STARTS, *FLEET_UNITS, ENROL_UNIT, STORAGE_START, STORAGE_UNIT, UNIT, CONSOLE_UNIT)
     units += (RESET_START, RESET_UNIT)
     units = tuple(
         unit for unit in units if host.at(UNIT_FILE.with_name(unit)).exists()
-    )  # older ones had fewer
+    )  # older releases installed fewer units
     steps = [
         Step(
-            "it stops, and does not start at the next boot",
+            "stop the service and disable it at boot",
             command=("systemctl", "disable", "--now", *units),
         ),
-        Step("the units go", remove=(*map(UNIT_FILE.with_name, (*units, BUS_UNIT, STICK_UNIT)), STICK_RULES)),
-        Step("systemd forgets it", command=("systemctl", "daemon-reload")),
+        Step(
+            "remove the units",
+            remove=(*map(UNIT_FILE.with_name, (*units, BUS_UNIT, STICK_UNIT)), STICK_RULES),
+        ),
+        Step("reload the systemd units", command=("systemctl", "daemon-reload")),
     ]
     if is_purge:
         steps += [
             Step(
-                "values that were not delivered, cursors, objects and the audit file go",
+                "delete undelivered values, cursors, objects and the audit log",
                 remove=(STATE, CONSOLE_STATE, STORAGE_STATE),
             ),
             Step(
-                "so does what came from the fleet",
+                "delete the files received from the fleet",
                 remove=tuple(collect(lambda hooks: hooks.installed_files(host.root))),
             ),
-            Step("the console's user goes", command=("userdel", f"{NAME}-console")),
-            Step("that of the storage platform goes", command=("userdel", f"{NAME}-storage")),
-            Step("the gateway's user goes", command=("userdel", NAME), remove=(USER_FILE,)),
+            Step("delete the console's user", command=("userdel", f"{NAME}-console")),
+            Step("delete the storage platform's user", command=("userdel", f"{NAME}-storage")),
+            Step("delete the gateway's user", command=("userdel", NAME), remove=(USER_FILE,)),
         ]
     return steps
 
 
 def problems(program: Path, config: Path, host: HostSystem) -> list[str]:
-    """Why this environment cannot be a service; nothing is changed."""
-    found: list[str] = []
+    """Return the reasons why this environment cannot be installed as a service. Changes nothing."""
+    reasons: list[str] = []
     if host.at(PACKAGED_UNIT).exists():
-        found.append(
-            f"the Debian package is installed and brings {PACKAGED_UNIT}: systemctl enable --now {NAME}"
+        reasons.append(
+            f"the Debian package is installed and provides {PACKAGED_UNIT}: systemctl enable --now {NAME}"
         )
     if not host.at(Path("/run/systemd/system")).is_dir():
-        found.append("systemd does not run here: start `gateway run` with what does")
+        reasons.append("systemd is not running: start `gateway run` with this system's service manager")
     if not os.access(host.at(program), os.X_OK):
-        found.append(f"{program} is not there or cannot be run: install the gateway into this environment")
+        reasons.append(
+            f"{program} does not exist or is not executable: install the gateway into this environment"
+        )
     for path in (program, config):
-        found += _reach_problems(path, host)
-    return list(dict.fromkeys(found))
+        reasons += _reach_problems(path, host)
+    return list(dict.fromkeys(reasons))
 
 
 def _reach_problems(path: Path, host: HostSystem) -> list[str]:
-    for place in _OUT_OF_REACH:
-        if _is_below(path, place):
-            return [f"{path} is under {place}, which no service sees: move it, to /opt or /srv for one"]
+    for directory in _OUT_OF_REACH:
+        if _is_below(path, directory):
+            return [
+                f"{path} is under {directory}, which the service cannot access: move it, for example to "
+                "/opt or /srv"
+            ]
     for parent in reversed(path.parents):
-        here = host.at(parent)
-        if here.exists() and not here.stat().st_mode & stat.S_IXOTH:
-            return [f"the user {NAME} cannot pass through {parent}: chmod o+x {parent}"]
+        host_path = host.at(parent)
+        if host_path.exists() and not host_path.stat().st_mode & stat.S_IXOTH:
+            return [f"the user {NAME} cannot traverse {parent}: chmod o+x {parent}"]
     return []
 
 
-def _is_below(path: Path, place: Path) -> bool:
-    return path == place or place in path.parents
+def _is_below(path: Path, directory: Path) -> bool:
+    return path == directory or directory in path.parents
 
 
 def _quoted(path: Path) -> str:
-    """As systemd.service(5) reads a word of a command."""
+    """Quote a path as a command-line argument for systemd.service(5)."""
     text = str(path).replace("%", "%%").replace("$", "$$")
     return (
         text
@@ -275,7 +298,7 @@ def _quoted(path: Path) -> str:
 
 
 def execute(steps: Sequence[Step], host: HostSystem, *, is_dry: bool, say: Callable[[str], None]) -> None:
-    """Say and take each step. Raises `GatewayError` at the first that fails."""
+    """Print each step and, unless `is_dry`, execute it. Raises `GatewayError` at the first failure."""
     for number, step in enumerate(steps, 1):
         say(f"{number}. {step.why}")
         for line in step.words():
@@ -285,5 +308,5 @@ def execute(steps: Sequence[Step], host: HostSystem, *, is_dry: bool, say: Calla
 
 
 def this_program() -> Path:
-    """The command of the environment that runs now."""
+    """Return the path of the `gateway` executable in the current environment."""
     return Path(sys.prefix) / "bin" / "gateway"

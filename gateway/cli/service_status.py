@@ -1,4 +1,6 @@
-"""`gateway service status`: what systemd knows of the gateway's units, what is wrong, and what to do."""
+"""`gateway service status`: reports the state of the gateway's systemd units, with problems and suggested
+fixes.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +38,7 @@ _SHOWN: Final = (
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """Something that is not as it should be, and what to do."""
+    """A problem and its suggested fix."""
 
     found: str
     do: str
@@ -50,27 +52,33 @@ class Report(msgspec.Struct, frozen=True):
 
 
 def look(host: HostSystem) -> Report:
-    """Ask systemd, change nothing."""
-    answer = host.run("systemctl", "show", UNIT, "--no-pager", *(f"-p{name}" for name in _SHOWN.split()))
-    if answer.code:
-        return Report((), (Finding(answer.text, "start it with what runs services here"),))
-    properties = _properties(answer)
+    """Query systemd and return the status report. Changes nothing."""
+    output = host.run("systemctl", "show", UNIT, "--no-pager", *(f"-p{name}" for name in _SHOWN.split()))
+    if output.code:
+        return Report((), (Finding(output.text, "start the gateway with this system's service manager"),))
+    properties = _properties(output)
     if properties.get("LoadState") != "loaded":
         return Report(
             (f"{NAME} is not installed",), (Finding("no unit", "sudo gateway service install DIR"),)
         )
     fleet = _look_at_fleet(host)
-    beside = [
+    companion_findings = [
         finding
         for unit in (CONSOLE_UNIT, STORAGE_UNIT, RESET_UNIT)
         for finding in _failures(unit, _show(host, unit))
     ]
-    findings = (*_findings(properties), *_outdated(host), *beside, *_read_only(host), *fleet.findings)
+    findings = (
+        *_findings(properties),
+        *_outdated(host),
+        *companion_findings,
+        *_read_only(host),
+        *fleet.findings,
+    )
     return Report((*_lines(properties), *fleet.lines), findings)
 
 
-def _properties(answer: Answer) -> dict[str, str]:
-    return dict(line.partition("=")[::2] for line in answer.text.splitlines() if "=" in line)
+def _properties(output: Answer) -> dict[str, str]:
+    return dict(line.partition("=")[::2] for line in output.text.splitlines() if "=" in line)
 
 
 def _show(host: HostSystem, unit: str) -> dict[str, str]:
@@ -82,9 +90,9 @@ def _short_name(unit: str) -> str:
 
 
 def _failures(unit: str, properties: dict[str, str]) -> list[Finding]:
-    """Report a unit that has failed or waits for its next restart."""
+    """Return a finding if a unit has failed or is waiting to be restarted."""
     if properties.get("ActiveState") == "failed" or properties.get("SubState", "").startswith("auto-restart"):
-        return [Finding(f"the {_short_name(unit)} fails", f"journalctl -u {unit} -n 20 --no-pager")]
+        return [Finding(f"the {_short_name(unit)} is failing", f"journalctl -u {unit} -n 20 --no-pager")]
     return []
 
 
@@ -94,7 +102,7 @@ def _read_only(host: HostSystem) -> list[Finding]:
     return [
         Finding(
             f"{path} is on a read-only file system",
-            "mount a writable one: docs/appliance.md, `Read-only system`",
+            "mount a writable file system: docs/appliance.md, `Read-only system`",
         )
         for path in directories
         if host.at(path).exists() and os.statvfs(host.at(path)).f_flag & os.ST_RDONLY
@@ -102,7 +110,7 @@ def _read_only(host: HostSystem) -> list[Finding]:
 
 
 def _outdated(host: HostSystem) -> list[Finding]:
-    """Report a process that an upgrade of the package has left running."""
+    """Return a finding if the old process is still running after a package upgrade."""
     try:
         upgraded_ns = host.at(OUTDATED).lstat().st_mtime_ns
     except OSError:
@@ -112,7 +120,7 @@ def _outdated(host: HostSystem) -> list[Finding]:
             return []
     return [
         Finding(
-            "the previous version still runs: the installed one did not accept the configuration",
+            "the previous version is still running: the installed version rejected the configuration",
             f"sudo gateway check {INSTALLED_CONFIG}; correct it, then: systemctl restart {NAME}",
         )
     ]
@@ -148,9 +156,7 @@ def _lines(properties: dict[str, str]) -> list[str]:
     )
     if properties.get("ActiveState") in _UP:
         lines.append(f"  since     {properties.get('ActiveEnterTimestamp')}, pid {properties.get('MainPID')}")
-    lines.append(
-        f"  restarts  {properties.get('NRestarts')} by systemd since it was started by hand or at boot"
-    )
+    lines.append(f"  restarts  {properties.get('NRestarts')} by systemd since the last manual start or boot")
     return lines
 
 
@@ -161,25 +167,25 @@ def _findings(properties: dict[str, str]) -> list[Finding]:
         properties.get("Result"),
         properties.get("ExecMainStatus"),
     )
-    found: list[Finding] = []
+    findings: list[Finding] = []
     if code == str(EXIT_CONFIG) and active not in _UP:
-        found.append(
-            Finding("the configuration is wrong", f"{errors}; mend it, then: systemctl restart {NAME}")
+        findings.append(
+            Finding("the configuration is invalid", f"{errors}; fix it, then: systemctl restart {NAME}")
         )
     elif active == "failed":
-        found.append(
-            Finding(f"it failed: {result}, exit {code}", f"{errors}; then: systemctl restart {NAME}")
+        findings.append(
+            Finding(f"the service failed: {result}, exit {code}", f"{errors}; then: systemctl restart {NAME}")
         )
     elif active == "inactive":
-        found.append(Finding("it is stopped", f"systemctl start {NAME}"))
+        findings.append(Finding("the service is stopped", f"systemctl start {NAME}"))
     elif active == "activating" and properties.get("SubState") == "auto-restart":
-        found.append(Finding(f"it ends again and again: {result}, exit {code}", errors))
+        findings.append(Finding(f"the service keeps exiting: {result}, exit {code}", errors))
     elif active in _UP and "; " in properties.get("StatusText", ""):
-        found.append(
+        findings.append(
             Finding(properties["StatusText"].split("; ", 1)[1], "docs/operation.md, `When things break`")
         )
     elif active in _UP and "does not answer" in properties.get("StatusText", ""):
-        found.append(Finding(properties["StatusText"], "look at the disk: dmesg, free space, smartctl"))
+        findings.append(Finding(properties["StatusText"], "check the disk: dmesg, free space, smartctl"))
     if properties.get("UnitFileState") not in {"enabled", "enabled-runtime", "static"}:
-        found.append(Finding("it does not start at boot", f"systemctl enable {NAME}"))
-    return found
+        findings.append(Finding("the service is not enabled at boot", f"systemctl enable {NAME}"))
+    return findings

@@ -35,21 +35,21 @@ _STYLES: Final = {
 _HEAD: Final = ("COMPONENT", "STATE", "PENDING", "LAST PROGRESS")
 
 
-@click.command(short_help="Show whether every component works, and why not.")
+@click.command(short_help="Show the health of every component.")
 @JSON_OPTION
 @url_option
 @state_option()
 def status(url: str, state: Path | None, *, as_json: bool) -> None:
-    """Show the state, pending work and last progress of every component of a running gateway.
+    """Show the health of every component.
 
-    The exit code is 0 if all components work, 1 if one is degraded or down, and 3 if the gateway is
-    unreachable.
+    Lists the state, pending work and last progress of each component of a running gateway. The exit code is 0
+    if all components work, 1 if one is degraded or down, and 3 if the gateway is unreachable.
     """
     from gateway.aio.control_socket import SOCKET
 
     if state is not None:
         if click.get_current_context().get_parameter_source("url") is not ParameterSource.DEFAULT:
-            raise click.UsageError("give either --url or --state")
+            raise click.UsageError("specify either --url or --state, not both")
         url = f"unix:{(state / SOCKET).absolute()}"
     raise SystemExit(show_status(url, as_json=as_json))
 
@@ -57,7 +57,7 @@ def status(url: str, state: Path | None, *, as_json: bool) -> None:
 class StatusReport(msgspec.Struct, frozen=True, kw_only=True):
     """The output of `gateway status --json`."""
 
-    state: Literal["ok", "degraded", "down", "unreachable"]  # down: `/healthz` answers 503
+    state: Literal["ok", "degraded", "down", "unreachable"]  # down: `/healthz` responds with 503
     error: str = ""  # why the gateway is unreachable
     gateway: str = ""
     site: str = ""
@@ -94,7 +94,7 @@ def render(report: StatusReport) -> Iterator[RenderableType]:
     yield Text.assemble(
         (report.gateway, "bold"), " is ", (report.state, _STYLES[report.state]), (facts, "dim")
     )
-    if not report.components:  # an older version has only these
+    if not report.components:  # older versions report only reasons and warnings
         yield from map(Text, (*report.reasons, *report.warnings))
         return
     quiet = [component for component in report.components if _is_quiet_service(component)]
@@ -176,7 +176,7 @@ def show_status(url: str, *, as_json: bool) -> int:
     elif report.error:
         echo(f"The gateway is unreachable: {report.error}", err=True)
         echo(
-            "Check that it runs (`systemctl status edge-gateway`), or select it with --url or --state.",
+            "Check that it is running (`systemctl status edge-gateway`), or select it with --url or --state.",
             err=True,
         )
     else:

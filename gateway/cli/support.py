@@ -1,4 +1,4 @@
-"""`gateway support`: everything that remote support needs, in one file and without secrets."""
+"""`gateway support`: creates a support bundle, a single file with diagnostic data and without secrets."""
 
 from __future__ import annotations
 
@@ -44,24 +44,29 @@ _COMMANDS: Final = {
     "system/network.txt": ("ip", "-brief", "address"),
     "log.txt": ("journalctl", "--no-pager", "-o", "short-iso", "-n", LOG_LINES, "-t", "edge-gateway"),
 }
-_README: Final = """\
-What a gateway said of itself, for whoever helps with it. Passwords and keys are left out; look through it all
-the same before you send it to somebody: it has names, addresses and values of the plant.
+_README: Final = (
+    "Diagnostic data from a gateway, for support. Passwords and keys have been removed. Review it anyway "
+    "before\nyou send it: it contains names, addresses and values from the plant.\n"
+)
 
-"""
 
-
-@click.command(short_help="Pack everything that remote support needs, without secrets.")
+@click.command(short_help="Create a support bundle without secrets.")
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
 @config_option
 @url_option
 def support(file: Path, config: Path | None, url: str) -> None:
-    """Pack status, logs, versions and configuration into FILE (zip), without passwords and keys."""
+    """Create a support bundle in FILE (zip).
+
+    It contains status, logs, versions and configuration, without passwords and keys.
+    """
     write_support(file, config=config, url=url)
 
 
 def write_support(file: Path, *, config: Path | None, url: str) -> None:
-    """Pack it into `file`, a zip archive. What cannot be had is said in it. Raises `GatewayError`."""
+    """Write the support bundle to the zip archive `file`. Its README lists what could not be collected.
+
+    Raises `GatewayError`.
+    """
     import zipfile
 
     from gateway.config.inventory import Inventory, read_inventory
@@ -69,21 +74,21 @@ def write_support(file: Path, *, config: Path | None, url: str) -> None:
     from gateway.disk.root_reads import DENIED, RootReads
     from gateway.pipeline.plan.kinds import kinds
 
-    where = configuration(config)
+    config_path = configuration(config)
     missing: list[str] = []
     names: list[str] = []
     inventory: Inventory | ConfigError
-    state = usual_state(where)
-    reads, known = RootReads(state, where), kinds()
+    state = usual_state(config_path)
+    reads, installed_kinds = RootReads(state, config_path), kinds()
     try:
         with reads.applied():
-            inventory = read_inventory(where, known)
+            inventory = read_inventory(config_path, installed_kinds)
     except ConfigError as error:
         inventory = error
     with reads.applied(with_credentials=True):
         values = secret_values(inventory, state) if isinstance(inventory, Inventory) else []
     missing += [f"{path}: {DENIED}" for path in reads.denied]
-    configured = partial(_configuration, where, inventory, reads)
+    configured = partial(_configuration, config_path, inventory, reads)
     try:
         with (
             open(file, "xb", opener=partial(os.open, mode=0o600)) as opened,
@@ -96,37 +101,43 @@ def write_support(file: Path, *, config: Path | None, url: str) -> None:
                     else:
                         archive.writestr(name, hide_known(content, values))
                         names.append(name)
-            lines = [*sorted(names), *(["", "not there:", *missing] if missing else [])]
+            lines = [*sorted(names), *(["", "not included:", *missing] if missing else [])]
             archive.writestr("README.txt", _README + "\n".join(lines) + "\n")
     except FileExistsError:
-        raise GatewayError(f"{file}: is there already, expected a new file") from None
+        raise GatewayError(f"{file}: already exists, expected a new file") from None
     except OSError as error:
         raise GatewayError(f"{file}: {error.strerror or error}") from error
     echo(f"wrote {file}: {len(names) + 1} files, without passwords and keys")
     for line in missing:
-        echo(f"not in it: {line}", err=True)
+        echo(f"not included: {line}", err=True)
 
 
 Part = Iterator[tuple[str, bytes | Exception]]
 
 
 def _versions() -> Part:
-    packages = sorted({f"{one.metadata['Name']} {one.version}" for one in distributions()}, key=str.lower)
+    packages = sorted(
+        {f"{distribution.metadata['Name']} {distribution.version}" for distribution in distributions()},
+        key=str.lower,
+    )
     disk = shutil.disk_usage(Path.cwd())
-    said = {
+    facts = {
         "time": time.strftime("%Y-%m-%dT%H:%M:%S%z"),
         "python": f"{sys.version} at {sys.executable}",
         "system": platform.platform(),
         "machine": f"{platform.machine()}, {os.cpu_count()} processors",
         "disk here": f"{disk.free / 1e9:.1f} GB of {disk.total / 1e9:.1f} GB free",
-        "load": " ".join(f"{one:.2f}" for one in os.getloadavg()),
+        "load": " ".join(f"{load:.2f}" for load in os.getloadavg()),
     }
-    text = "\n".join([*(f"{key}: {value}" for key, value in said.items()), "", *packages, ""])
+    text = "\n".join([*(f"{key}: {value}" for key, value in facts.items()), "", *packages, ""])
     yield "versions.txt", text.encode()
 
 
 def _answers(url: str) -> Part:
-    """Of the running gateway, one connection for each: a page that fails does not cost the others."""
+    """Yield the running gateway's HTTP responses.
+
+    Each uses a new connection, so that one failure does not affect the others.
+    """
     from gateway.terminal.http_client import open_connection
 
     for name, path in ANSWERS.items():
@@ -134,57 +145,62 @@ def _answers(url: str) -> Part:
         try:
             yield name, connection.fetch("GET", path).body
         except REQUEST_ERRORS as error:
-            yield name, GatewayError(f"no gateway answers at {base}: {error}")
+            yield name, GatewayError(f"no gateway is responding at {base}: {error}")
         finally:
             connection.close()
 
 
-def _configuration(where: Path, inventory: Inventory | ConfigError, reads: RootReads) -> Part:
-    """The files that are read as YAML, and what `gateway check` says. Nothing that they only name."""
+def _configuration(config_path: Path, inventory: Inventory | ConfigError, reads: RootReads) -> Part:
+    """Yield the configuration's YAML files and the output of `gateway check`, but not the files that they
+    refer to.
+    """
     from gateway.config.files import main_file
     from gateway.config.inventory import Inventory
 
-    files: tuple[Path, ...] = (main_file(where),)
+    files: tuple[Path, ...] = (main_file(config_path),)
     if isinstance(inventory, Inventory):
         files = inventory.files
     else:
         yield "configuration", inventory
-    home = main_file(where).parent.absolute()
+    config_dir = main_file(config_path).parent.absolute()
     for path in files:
-        whole = path.absolute()
-        is_inside = whole.is_relative_to(home)
-        name = whole.relative_to(home) if is_inside else Path("elsewhere", *whole.parts[1:])
+        absolute = path.absolute()
+        is_inside = absolute.is_relative_to(config_dir)
+        name = absolute.relative_to(config_dir) if is_inside else Path("elsewhere", *absolute.parts[1:])
         yield f"configuration/{name}", _tried(partial(_without_secrets, path, reads))
-    yield "check.txt", _check(where, reads)
+    yield "check.txt", _check(config_path, reads)
 
 
-def _check(where: Path, reads: RootReads) -> bytes | Exception:
+def _check(config_path: Path, reads: RootReads) -> bytes | Exception:
     """Run `gateway check`. Its errors quote files, so root runs it as the gateway's user."""
     from gateway.aio.children import python_command
     from gateway.config.files import main_file
 
-    command = python_command("-m", "gateway.cli.main", "check", str(where))
+    command = python_command("-m", "gateway.cli.main", "check", str(config_path))
     if not reads.user.is_another:
         return _output(*command)
     try:
-        with _handed_credentials(main_file(where).parent, reads) as folder:
+        with _handed_credentials(main_file(config_path).parent, reads) as folder:
             return _output(*command, user=reads.user, env={"CREDENTIALS_DIRECTORY": folder, **os.environ})
     except OSError as error:
         return error
 
 
 @contextmanager
-def _handed_credentials(home: Path, reads: RootReads) -> Iterator[str]:
-    """Yield a directory like the one in which systemd hands root's credentials to the gateway."""
+def _handed_credentials(config_dir: Path, reads: RootReads) -> Iterator[str]:
+    """Yield a temporary credentials directory, like the one in which systemd passes credentials to the
+    gateway.
+    """
     import tempfile
 
     from gateway.config.credentials import FOLDER, PREFIX, SERVICE_CREDENTIALS
     from gateway.config.whole_file import SECRET_BYTES_MAX, read_regular
 
     files: dict[str, bytes] = {}
-    running = [("", SERVICE_CREDENTIALS)] if home.absolute() == INSTALLED_CONFIG else []
-    for prefix, source in (*running, (PREFIX, home / FOLDER)):
-        with suppress(OSError), reads.applied(with_credentials=True):  # the check names what is missing
+    running = [("", SERVICE_CREDENTIALS)] if config_dir.absolute() == INSTALLED_CONFIG else []
+    for prefix, source in (*running, (PREFIX, config_dir / FOLDER)):
+        # `gateway check` reports any that are missing
+        with suppress(OSError), reads.applied(with_credentials=True):
             for path in reads.entries(source):
                 with suppress(OSError):
                     files[prefix + path.name] = read_regular(path, SECRET_BYTES_MAX)
@@ -224,13 +240,13 @@ def _tried(read: Callable[[], bytes]) -> bytes | Exception:
 def _output(
     *command: str, user: GatewayUser | None = None, env: dict[str, str] | None = None
 ) -> bytes | Exception:
-    """Both outputs of a command; its exit code is part of what it says."""
+    """Run a command and return its combined output followed by its exit code, or the error."""
     import subprocess
 
     if shutil.which(command[0]) is None:
-        return GatewayError(f"{command[0]} is not there")
+        return GatewayError(f"{command[0]}: command not found")
     try:
-        done = subprocess.run(  # noqa: S603 - our own words
+        done = subprocess.run(  # noqa: S603 - no user input
             command,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

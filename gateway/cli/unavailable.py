@@ -8,17 +8,20 @@ import click
 
 
 class UnavailableCommand(click.Command):
-    """Accepts any arguments and raises `fault`. Its help shows the same message."""
+    """A placeholder command that accepts any arguments and raises the load error.
 
-    def __init__(self, name: str, fault: Exception) -> None:
+    Its help shows the same message.
+    """
+
+    def __init__(self, name: str, error: Exception) -> None:
         super().__init__(
             name,
             params=[click.Argument(["arguments"], nargs=-1, type=click.UNPROCESSED)],
             callback=self._refuse,
-            help=str(fault),
+            help=str(error),
             context_settings={"ignore_unknown_options": True},
         )
-        self.fault: Final = fault
+        self.fault: Final = error
 
     def _refuse(self, **_: object) -> None:
         raise self.fault

@@ -1,4 +1,4 @@
-"""`gateway uplinks`: the traffic of each uplink, and the messages that brokers refuse."""
+"""`gateway uplinks`: shows the traffic of each uplink, and manages the messages that brokers reject."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _change(command: Command) -> Command:
     for decorate in (
         state_option(),
         BY_OPTION,
-        click.option("--why", default="", help="The reason, for the audit."),
+        click.option("--why", default="", help="Reason for the audit log."),
         click.argument("topics", metavar="[TOPIC]...", nargs=-1),
         click.argument("uplink", metavar="UPLINK"),
     ):
@@ -36,25 +36,31 @@ def _change(command: Command) -> Command:
     return command
 
 
-@click.group(invoke_without_command=True, short_help="Show the lines of uplinks, and what brokers refuse.")
+@click.group(invoke_without_command=True, short_help="Show uplink throughput and rejected messages.")
 @JSON_OPTION
 @url_option
 @click.pass_context
-def uplinks(context: click.Context, as_json: bool, url: str) -> None:  # noqa: FBT001 - as click hands it over
-    """Show what the line of each uplink carries, what there is to send, and a plot of the last day."""
+def uplinks(context: click.Context, as_json: bool, url: str) -> None:  # noqa: FBT001 - a click flag
+    """Show the throughput of each uplink.
+
+    Lists the capacity of each network link and the rate of new values, with a plot of the last day.
+    """
     if context.invoked_subcommand is None:
         show_uplinks(url, as_json=as_json)
 
 
-@uplinks.command(short_help="List the topics whose messages a broker refuses.")
+@uplinks.command(short_help="List the topics whose messages a broker rejects.")
 @JSON_OPTION
 @state_option()
-def refused(as_json: bool, state: Path | None) -> None:  # noqa: FBT001 - as click hands it over
-    """List the topics that have refused messages on disk, with their number and the reason."""
+def refused(as_json: bool, state: Path | None) -> None:  # noqa: FBT001 - a click flag
+    """List the topics with rejected messages on disk.
+
+    Shows the number of messages and the reason for each topic.
+    """
     write_out("\n".join(list_refused(state, as_json=as_json)))
 
 
-@uplinks.command(short_help="Retry refused messages now.")
+@uplinks.command(short_help="Retry rejected messages now.")
 @click.option(
     "--to", default="", metavar="TOPIC", help="Send the messages of one TOPIC to this topic instead."
 )
@@ -63,16 +69,22 @@ def refused(as_json: bool, state: Path | None) -> None:  # noqa: FBT001 - as cli
 )
 @_change
 def resend(uplink: str, topics: tuple[str, ...], state: Path | None, **fields: str) -> None:
-    """Retry the refused messages of these topics now, or of all topics. The request is audited."""
+    """Retry rejected messages now.
+
+    Applies to the given topics, or to all topics. The request is audited.
+    """
     done = change_refused(state, {"do": "resend", "uplink": uplink, "topic": topics, **fields})
-    write_out(f"retrying {done}; `gateway uplinks refused` shows what is left")
+    write_out(f"retrying {done}; `gateway uplinks refused` shows what remains")
 
 
-@uplinks.command(short_help="Delete refused messages.")
-@click.option("--all", "is_all", is_flag=True, help="Delete those of all topics.")
+@uplinks.command(short_help="Delete rejected messages.")
+@click.option("--all", "is_all", is_flag=True, help="Delete the rejected messages of all topics.")
 @_change
 def discard(uplink: str, topics: tuple[str, ...], state: Path | None, *, is_all: bool, **fields: str) -> None:
-    """Delete the refused messages of these topics for good. The request is audited."""
+    """Permanently delete rejected messages.
+
+    Applies to the given topics. The request is audited.
+    """
     if is_all == bool(topics):
         raise click.UsageError("expected either topics or --all")
     write_out(
@@ -81,26 +93,26 @@ def discard(uplink: str, topics: tuple[str, ...], state: Path | None, *, is_all:
 
 
 def lines_of(uplinks: Sequence[LineView], *, width: int, is_unicode: bool) -> Iterator[str]:
-    """For people: a row for each, then the plots of those that have a past."""
+    """Yield the text output: a table row per uplink, then a plot for each uplink that has history."""
     if not uplinks:
         yield "no uplinks"
         return
     head = ("UPLINK", "LINE", "CARRIES", "NEW VALUES", "BUDGET")
-    columns = len(head) if any(one.budget for one in uplinks) else len(head) - 1
+    columns = len(head) if any(view.budget for view in uplinks) else len(head) - 1
     yield from table([row[:columns] for row in (head, *map(_row, uplinks))])
-    yield from (f"{one.name}: {one.sends_less}" for one in uplinks if one.sends_less)
-    for one in uplinks:
-        if one.past:
+    yield from (f"{view.name}: {view.sends_less}" for view in uplinks if view.sends_less)
+    for view in uplinks:
+        if view.past:
             yield ""
-            yield from plot_of(one, width=width, is_unicode=is_unicode)
+            yield from plot_of(view, width=width, is_unicode=is_unicode)
 
 
-def _row(one: LineView) -> tuple[str, ...]:
-    if one.carries is None:
-        carries = "not known yet"
+def _row(view: LineView) -> tuple[str, ...]:
+    if view.carries is None:
+        carries = "not measured yet"
     else:
-        carries = f"{'at least ' if one.at_least else ''}{size(round(one.carries))}/s"
-    return (one.name, one.line, carries, f"{size(round(one.need))}/s", _budget(one.budget))
+        carries = f"{'at least ' if view.at_least else ''}{size(round(view.carries))}/s"
+    return (view.name, view.line, carries, f"{size(round(view.need))}/s", _budget(view.budget))
 
 
 def _budget(budget: BudgetStatus | None) -> str:
@@ -110,15 +122,17 @@ def _budget(budget: BudgetStatus | None) -> str:
     return f"{share:.0%} of {size(budget.limit_bytes)} until {budget.ends[:10]}"
 
 
-def plot_of(one: LineView, *, width: int, is_unicode: bool) -> Iterator[str]:
-    """What was sent, one column for some minutes, with a mark below where the line was not good."""
-    past = _fitted(one.past, width)
-    most = max(moment.sent for moment in past)
+def plot_of(view: LineView, *, width: int, is_unicode: bool) -> Iterator[str]:
+    """Yield a plot of the send rate over time, with marks below the intervals in which the network link was
+    not good.
+    """
+    past = _fitted(view.past, width)
+    peak = max(interval.sent for interval in past)
     heights = _HEIGHTS if is_unicode else _PLAIN_HEIGHTS
-    yield f"{one.name}: sent, at most {size(round(most))}/s"
+    yield f"{view.name}: send rate, peak {size(round(peak))}/s"
     top = len(heights) - 1
-    yield "".join([heights[0 if not most else -int(-moment.sent * top // most)] for moment in past])
-    marks = "".join([_MARKS[moment.line] for moment in past]).rstrip()
+    yield "".join([heights[0 if not peak else -int(-interval.sent * top // peak)] for interval in past])
+    marks = "".join([_MARKS[interval.line] for interval in past]).rstrip()
     if marks:
         yield marks
         yield "~ limited  ! bad  x offline"
@@ -126,7 +140,9 @@ def plot_of(one: LineView, *, width: int, is_unicode: bool) -> Iterator[str]:
 
 
 def _fitted(past: Sequence[LineInterval], width: int) -> list[LineInterval]:
-    """At most `width` columns: of several moments the most that was sent, and the worst line."""
+    """Downsample the intervals to at most `width`, keeping each group's highest send rate and worst link
+    state.
+    """
     from gateway.pipeline.views.lines import LineInterval
 
     step = -(-len(past) // max(1, width))
@@ -143,7 +159,7 @@ def _fitted(past: Sequence[LineInterval], width: int) -> list[LineInterval]:
 
 
 def show_uplinks(url: str, *, as_json: bool) -> None:
-    """Ask the gateway at `url` and print. Raises `GatewayError` where it does not answer."""
+    """Query the gateway at `url` and print its uplinks. Raises `GatewayError` if it does not respond."""
     from gateway.terminal.console import Console
     from gateway.terminal.gateway_client import GatewayClient
     from gateway.terminal.table import glyphs_for
@@ -155,7 +171,7 @@ def show_uplinks(url: str, *, as_json: bool) -> None:
     finally:
         client.close()
     if as_json:
-        lines = [msgspec.json.encode(one).decode() for one in uplinks]
+        lines = [msgspec.json.encode(view).decode() for view in uplinks]
     else:
         is_unicode = glyphs_for(console).is_unicode
         lines = list(lines_of(uplinks, width=min(console.width, 144), is_unicode=is_unicode))
@@ -163,7 +179,7 @@ def show_uplinks(url: str, *, as_json: bool) -> None:
 
 
 def list_refused(state: Path | None, *, as_json: bool) -> Iterator[str]:
-    """Yield a line for each topic that has refused messages. Raises `GatewayError`."""
+    """Yield a line for each topic that has rejected messages. Raises `GatewayError`."""
     from gateway.api.refused import PATH
     from gateway.pipeline.views.refused import RefusedList
     from gateway.terminal.control_client import call
@@ -172,7 +188,7 @@ def list_refused(state: Path | None, *, as_json: bool) -> Iterator[str]:
     if as_json:
         yield from (msgspec.json.encode(view).decode() for view in topics)
     elif not topics:
-        yield "no refused messages"
+        yield "no rejected messages"
     else:
         rows = [
             (

@@ -1,4 +1,6 @@
-"""`gateway user add|password|role|allow|forbid|…`: who may log in to the console and to servers."""
+"""`gateway user add|password|role|allow|forbid|…`: manages the users who may log in to the console and to
+servers.
+"""
 
 from __future__ import annotations
 
@@ -18,25 +20,33 @@ if TYPE_CHECKING:
 
 
 _ROLES: Final = click.Choice(["viewer", "operator", "engineer", "administrator"])
-_RIGHTS: Final = click.Choice(["documents"])  # the only one so far
+_RIGHTS: Final = click.Choice(["documents"])  # the only permission so far
 _STATE: Final = state_option()
 
 
 @click.group()
 def user() -> None:
-    """Users of the console and of servers, with roles.
+    """Manage the users of the console and of servers.
 
-    Passwords, certificates and roles. Changes hold at once.
+    Sets passwords, certificates and roles. Changes take effect immediately.
     """
 
 
 @user.command(short_help="Add a user.")
 @click.argument("name")
-@click.option("--role", type=_ROLES, default="viewer", show_default=True, help="What the user may do.")
-@click.option("--without-password", "is_without", is_flag=True, help="For one who has a certificate.")
+@click.option("--role", type=_ROLES, default="viewer", show_default=True, help="The user's role.")
+@click.option(
+    "--without-password",
+    "is_without",
+    is_flag=True,
+    help="Set no password, for a user who logs in with a certificate.",
+)
 @_STATE
 def add(name: str, role: str, is_without: bool, state: Path | None) -> None:  # noqa: FBT001 - click
-    """Add the user NAME. The password is asked for, or read from standard input."""
+    """Add the user NAME.
+
+    The password is prompted for, or read from standard input.
+    """
     from gateway.api.users.store import Role
 
     store = _store(state, may_be_new=state is not None)
@@ -44,52 +54,64 @@ def add(name: str, role: str, is_without: bool, state: Path | None) -> None:  # 
     with _written_down(store, "add-user", f"{name} as {role}"):
         store.add(name, Role.of(role), password)
     if is_without:
-        echo(f"{name} is {role}, and needs a certificate: gateway user certificate {name} FILE")
+        echo(f"{name} has the role {role} and needs a certificate: gateway user certificate {name} FILE")
     else:
-        echo(f"{name} may log in as {role}")
+        echo(f"{name} can now log in as {role}")
 
 
 @user.command(short_help="Set a user's password.")
 @click.argument("name")
 @_STATE
 def password(name: str, state: Path | None) -> None:
-    """Set the password of NAME. It is asked for, or read from standard input."""
+    """Set the password of NAME.
+
+    The password is prompted for, or read from standard input.
+    """
     store, new = _store(state), ask_password(name, is_new=True)
     with _written_down(store, "change-password", name):
         store.set_password(name, new)
-    echo(f"{name} has a new password")
+    echo(f"password changed for {name}")
 
 
-@user.command(short_help="Set what a user may do.")
+@user.command(short_help="Change a user's role.")
 @click.argument("name")
 @click.argument("role", type=_ROLES)
 @_STATE
 def role(name: str, role: str, state: Path | None) -> None:
-    """Give NAME another ROLE. It holds within seconds, for who is logged in to a server within a minute."""
+    """Change the role of NAME to ROLE.
+
+    The change takes effect within seconds, or within a minute for a user who is logged in to a server.
+    """
     from gateway.api.users.store import Role
 
     store = _store(state)
     with _written_down(store, "change-role", f"{name} to {role}"):
         store.set_role(name, Role.of(role))
-    echo(f"{name} is {role} now")
+    echo(f"{name} now has the role {role}")
     _revoke_tokens(store, name, Role.of(role))
 
 
-@user.command(short_help="Give a user a right that no role includes.")
+@user.command(short_help="Grant a permission that no role includes.")
 @click.argument("name")
 @click.argument("right", type=_RIGHTS)
 @_STATE
 def allow(name: str, right: str, state: Path | None) -> None:
-    """Let NAME look at the content of documents in the console. Each look is in the audit."""
+    """Allow NAME to view document contents in the console.
+
+    Each access is audited.
+    """
     _let(name, right, state, is_allowed=True)
 
 
-@user.command(short_help="Take such a right back.")
+@user.command(short_help="Revoke a permission granted with `allow`.")
 @click.argument("name")
 @click.argument("right", type=_RIGHTS)
 @_STATE
 def forbid(name: str, right: str, state: Path | None) -> None:
-    """Let NAME look at the content of documents no longer. Holds at once."""
+    """Revoke NAME's permission to view document contents.
+
+    This takes effect immediately.
+    """
     _let(name, right, state, is_allowed=False)
 
 
@@ -97,39 +119,45 @@ def _let(name: str, right: str, state: Path | None, *, is_allowed: bool) -> None
     store = _store(state)
     with _written_down(store, f"{'allow' if is_allowed else 'forbid'}-{right}", name):
         store.let_read_documents(name, is_allowed=is_allowed)
-    echo(f"{name} may {'look' if is_allowed else 'no longer look'} at the content of documents")
+    echo(f"{name} may {'look' if is_allowed else 'no longer look'} at document contents")
 
 
-@user.command(short_help="Let a user log in with a certificate.")
+@user.command(short_help="Add a login certificate for a user.")
 @click.argument("name")
 @click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
 @_STATE
 def certificate(name: str, file: Path, state: Path | None) -> None:
-    """Let NAME log in with the certificate in FILE, DER or PEM."""
+    """Add a login certificate for NAME.
+
+    FILE is in DER or PEM format.
+    """
     from cryptography import x509
     from cryptography.hazmat.primitives.serialization import Encoding
 
     data = file.read_bytes()
     try:
         is_pem = data.lstrip().startswith(b"-----")
-        found = x509.load_pem_x509_certificate(data) if is_pem else x509.load_der_x509_certificate(data)
+        parsed = x509.load_pem_x509_certificate(data) if is_pem else x509.load_der_x509_certificate(data)
     except ValueError as error:
         raise GatewayError(f"{file}: found no certificate, expected one in DER or PEM") from error
     store = _store(state)
     with _written_down(store, "add-certificate", name):
-        store.add_certificate(name, found.public_bytes(Encoding.DER))
-    echo(f"{name} may log in with this certificate")
+        store.add_certificate(name, parsed.public_bytes(Encoding.DER))
+    echo(f"{name} can now log in with this certificate")
 
 
 @user.command(short_help="Remove a user.")
 @click.argument("name")
 @_STATE
 def remove(name: str, state: Path | None) -> None:
-    """Remove the user NAME and revoke the user's tokens. Connections end within a minute."""
+    """Remove the user NAME and revoke their tokens.
+
+    Their connections are closed within a minute.
+    """
     store = _store(state)
     with _written_down(store, "remove-user", name):
         store.remove(name)
-    echo(f"{name} may not log in any more")
+    echo(f"{name} was removed and can no longer log in")
     _revoke_tokens(store, name, None)
 
 
@@ -155,33 +183,33 @@ def _revoke_tokens(store: UserStore, name: str, role: Role | None) -> None:
 @user.command("list", short_help="List users.")
 @_STATE
 def list_users(state: Path | None) -> None:
-    """List all users with their roles and ways to log in."""
+    """List all users with their roles and login methods."""
     users = _store(state).read()
-    for name, found in sorted(users.items()):
-        ways = ["password"] * bool(found.password) + [f"{len(found.certificates)} certificates"] * bool(
-            found.certificates
-        )
-        also = "; reads documents" if found.reads_documents else ""
-        echo(f"{name:24} {found.role:14} {', '.join(ways) or 'cannot log in yet'}{also}")
+    for name, account in sorted(users.items()):
+        login_methods = ["password"] * bool(account.password) + [
+            f"{len(account.certificates)} certificates"
+        ] * bool(account.certificates)
+        also = "; reads documents" if account.reads_documents else ""
+        echo(f"{name:24} {account.role:14} {', '.join(login_methods) or 'cannot log in yet'}{also}")
     if not users:
         echo("no users: gateway user add NAME --role operator")
 
 
-def _written_down(store: UserStore, did: str, whom: str) -> AbstractContextManager[None]:
+def _written_down(store: UserStore, action: str, target: str) -> AbstractContextManager[None]:
     from gateway.terminal.access_audit import written_down
 
-    return written_down(store.path.parent, did, whom)
+    return written_down(store.path.parent, action, target)
 
 
 def _store(state: Path | None, *, may_be_new: bool = False) -> UserStore:
-    """`may_be_new`: the gateway has not run with this directory yet."""
+    """Return the user store. With `may_be_new`, the state directory need not exist yet."""
     from gateway.api.users.store import UserStore
     from gateway.terminal.http_client import usual_state
 
     state = state or usual_state()
     if not state.is_dir() and not may_be_new:
         raise GatewayError(
-            f"found no state directory at {state}: no gateway has run here yet. Name its directory with"
-            " --state DIR; `gateway run SITE` makes ./state"
+            f"found no state directory at {state}: no gateway has run here yet. Specify its directory with "
+            "--state DIR; `gateway run SITE` creates ./state"
         )
     return UserStore(state)

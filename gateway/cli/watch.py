@@ -17,8 +17,10 @@ def watch_command() -> click.Command:
     )
     @url_option
     def watch(page: str, url: str) -> None:
-        """Show a live table of the links, tags and uplinks of a running gateway. The other pages, such as
-        `links`, show all details of one subject."""
+        """Show a live table of links, tags and uplinks.
+
+        The gateway must be running. The other pages, such as `links`, show all details of one subject.
+        """
         from gateway.terminal.watch import watch as watch_gateway
 
         raise SystemExit(watch_gateway(url, page=page))

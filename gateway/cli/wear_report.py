@@ -1,4 +1,4 @@
-"""`gateway plan`: what the journal costs the disk, for people."""
+"""The part of `gateway plan` that reports the journal's disk usage and wear."""
 
 from __future__ import annotations
 
@@ -17,24 +17,25 @@ from gateway.terminal.text import echo
 
 SHARE: Final = 0.1
 CARD_BYTES: Final = 32 * 10**9
-FULL_WRITES: Final = 1000  # of a card that says nothing of its endurance: cautious for TLC flash
+# assumed full overwrites of a card with unknown endurance; conservative for TLC flash
+FULL_WRITES: Final = 1000
 WARN_YEARS: Final = 3.0
 YEAR_S: Final = 365.25 * DAY_S
 
 
 class StorageMedium(msgspec.Struct, frozen=True):
-    """What the journal is on. `endurance_bytes`: what may be written to it in its life; None: unknown."""
+    """The disk that holds the journal. `endurance_bytes` is its total write endurance, or None if unknown."""
 
     size_bytes: int = CARD_BYTES
     endurance_bytes: int | None = None
 
     @property
     def life_bytes(self) -> int:
-        """The endurance, or a cautious guess."""
+        """The write endurance in bytes, or a conservative estimate if it is unknown."""
         return self.size_bytes * FULL_WRITES if self.endurance_bytes is None else self.endurance_bytes
 
     def years(self, cost: Wear) -> float:
-        """Until its endurance is used up; infinite where nothing is written."""
+        """Return the years until the endurance is used up, or infinity if nothing is written."""
         a_year = cost.disk_bytes_per_day * YEAR_S / DAY_S
         return self.life_bytes / a_year if a_year else float("inf")
 
@@ -47,75 +48,79 @@ def print_wear(
     share: float = SHARE,
     console: Console | None = None,
 ) -> None:
-    """A table of the rules, then the disk, then a warning where it will not live long."""
+    """Print a table of the rules, the disk's write load, and a warning if its expected life is short."""
     console = console or Console()
     card = card or StorageMedium()
     worst, usual = wear(compiled, costs, share=1.0), wear(compiled, costs, share=share)
     if not worst.streams:
         return
-    some = f"{share * 100:.3g}%"
+    share_label = f"{share * 100:.3g}%"
     console.print()
-    console.print(_table(worst, usual, some))
+    console.print(_table(worst, usual, share_label))
     _say(
         console,
         "lasts: how long values are kept while the uplink is down: until the buffer or its lane is full, or "
-        f"(*) as long as `keep`. all: every value changes in each scan; {some}: this share does (--share). "
-        f"Deadbands are not considered.{_spilled(worst)}",
+        f"(*) as long as `keep`. all: every value changes in each scan; {share_label}: this share of the "
+        f"values changes (--share). Deadbands are not considered.{_spilled(worst)}",
     )
     console.print()
-    for name, cost in (("all", worst), (some, usual)):
+    for name, cost in (("all", worst), (share_label, usual)):
         console.print(
-            f"{name:>4}: the journal grows by {_estimated_size(cost.bytes_per_day)} a day, the disk writes "
-            f"{_estimated_size(cost.disk_bytes_per_day)}: {_life(card.years(cost))}",
+            f"{name:>4}: journal growth {_estimated_size(cost.bytes_per_day)} per day, disk "
+            f"writes {_estimated_size(cost.disk_bytes_per_day)} per day, disk life {_life(card.years(cost))}",
             highlight=False,
         )
     packed = f"compressed to {min(usual.packed, worst.packed):.0%}" if worst.packed < 1 else "not compressed"
-    guess = "" if card.endurance_bytes else f", a guess of {FULL_WRITES} times its size (--endurance)"
+    guess = "" if card.endurance_bytes else f", estimated as {FULL_WRITES} times its size (--endurance)"
     _say(
         console,
-        f"There are {worst.commits_per_s:.3g} commits a second, and each writes a page of {PAGE_BYTES} bytes "
-        f"again. Records are {packed}, measured with made-up values. The life is that of a "
-        f"{_estimated_size(card.size_bytes)} card to which {_estimated_size(card.life_bytes)} can be "
-        f"written{guess}. Writes of the file system and of the card itself are not included.",
+        f"There are {worst.commits_per_s:.3g} commits per second, and each rewrites a page of {PAGE_BYTES} "
+        f"bytes. Records are {packed}, measured with synthetic values. The disk life assumes "
+        f"a {_estimated_size(card.size_bytes)} card with a write endurance "
+        f"of {_estimated_size(card.life_bytes)}{guess}. Writes by the file system and the card itself are "
+        "not included.",
     )
     years = card.years(usual)
     if years < WARN_YEARS:
         echo(
-            f"warning: with {some} of the values changing the card lasts {_life(years)}, less than"
-            f" {WARN_YEARS:g} years: commit less often (journal: commit), report or scan less, or use an SSD"
+            f"warning: with {share_label} of the values changing, the card lasts {_life(years)}, less "
+            f"than {WARN_YEARS:g} years: commit less often (journal: commit), report or scan less, or "
+            "use an SSD"
         )
 
 
 def _spilled(cost: Wear) -> str:
-    if all(one.lane is not Priority.SPILLED for one in cost.streams):
+    if all(stream.lane is not Priority.SPILLED for stream in cost.streams):
         return ""
     return " spilled: only written while the uplink is down, and not included below."
 
 
-def _table(worst: Wear, usual: Wear, some: str) -> Table:
+def _table(worst: Wear, usual: Wear, share_label: str) -> Table:
     table = Table(box=None, pad_edge=False, header_style="bold")
     table.add_column("rule", no_wrap=True, overflow="ellipsis", max_width=24)
     table.add_column("lane", no_wrap=True)
-    for title in ("buffer", "all: a day", "lasts", f"{some}: a day", "lasts"):
+    for title in ("buffer", "all: per day", "lasts", f"{share_label}: per day", "lasts"):
         table.add_column(title, justify="right", no_wrap=True)
-    for one, few in zip(worst.streams, usual.streams, strict=True):
+    for stream, typical in zip(worst.streams, usual.streams, strict=True):
         table.add_row(
-            one.name,
-            one.lane.name.lower(),
-            _estimated_size(one.buffer_bytes),
-            _estimated_size(one.bytes_per_day),
-            _lasts(one),
-            _estimated_size(few.bytes_per_day),
-            _lasts(few),
+            stream.name,
+            stream.lane.name.lower(),
+            _estimated_size(stream.buffer_bytes),
+            _estimated_size(stream.bytes_per_day),
+            _lasts(stream),
+            _estimated_size(typical.bytes_per_day),
+            _lasts(typical),
         )
     return table
 
 
-def _lasts(one: StreamCost) -> str:
-    """`18 h`; with a star where age and not size is the bound."""
-    if one.lasts_s is None:
+def _lasts(stream: StreamCost) -> str:
+    """Format how long a buffer lasts, such as `18 h`, with an asterisk if it is limited by age rather than
+    size.
+    """
+    if stream.lasts_s is None:
         return "-"
-    return _span(one.lasts_s) + (" *" if one.lasts_s >= one.keep_ns / 1e9 else "  ")
+    return _span(stream.lasts_s) + (" *" if stream.lasts_s >= stream.keep_ns / 1e9 else "  ")
 
 
 def _estimated_size(size_bytes: float) -> str:

@@ -1,4 +1,6 @@
-"""What people change at a terminal is in the audit too, in files of its own beside those of the gateway."""
+"""Audits changes that users make from the command line, in separate files next to the
+gateway's audit files.
+"""
 
 from __future__ import annotations
 
@@ -13,23 +15,26 @@ from gateway.core.errors import GatewayError
 
 
 @contextmanager
-def written_down(state: Path, did: str, whom: str) -> Iterator[None]:
-    """Around a change: first the line, then the change. What cannot be written down is not done."""
-    _write(state, did, whom)
+def written_down(state: Path, action: str, target: str) -> Iterator[None]:
+    """Write an audit record before the enclosed change, and another if it fails.
+
+    If the record cannot be written, the change is not made.
+    """
+    _write(state, action, target)
     try:
         yield
     except GatewayError as error:
-        _write(state, did, whom, why_not=str(error))
+        _write(state, action, target, why_not=str(error))
         raise
 
 
-def _write(state: Path, did: str, whom: str, why_not: str = "") -> None:
+def _write(state: Path, action: str, target: str, why_not: str = "") -> None:
     from gateway.disk.audit.access import TERMINAL, AccessAudit, AccessLine
     from gateway.disk.filesystem import RealFileSystem
     from gateway.pipeline.translate.payload import rfc3339
 
     now_ns = time.time_ns()
-    line = AccessLine(time=rfc3339(now_ns) or str(now_ns), by=who(), did=did, whom=whom, why_not=why_not)
+    line = AccessLine(time=rfc3339(now_ns) or str(now_ns), by=who(), did=action, whom=target, why_not=why_not)
     with audit_directory(state, TERMINAL) as directory:
         audit = AccessAudit(RealFileSystem(), directory, stem=TERMINAL)
         try:
@@ -40,9 +45,10 @@ def _write(state: Path, did: str, whom: str, why_not: str = "") -> None:
 
 @contextmanager
 def audit_directory(state: Path, stem: str) -> Iterator[Path]:
-    """For whoever adds to the files `stem` in it: one at a time. They belong to the gateway's user.
+    """Lock and yield the audit directory, for appending to the files named `stem`.
 
-    Raises `GatewayError`, also for what is raised within.
+    The files are then handed to the gateway's user. Raises `GatewayError`, which also wraps errors from the
+    enclosed block.
     """
     from gateway.api.users.store import locked
     from gateway.disk.whole import give_to_owner
@@ -56,12 +62,12 @@ def audit_directory(state: Path, stem: str) -> Iterator[Path]:
         for path in directory.glob(f"{stem}-*"):
             give_to_owner(path)
     except (GatewayError, OSError) as error:
-        raise GatewayError(f"{error}; what cannot be audited is not done") from error
+        raise GatewayError(f"{error}; actions that cannot be audited are not performed") from error
 
 
 def who() -> str:
-    """Who typed it, also behind sudo: `terminal:anna`."""
+    """Return the audit name of the user who ran the command, even under sudo: `terminal:anna`."""
     try:
         return f"terminal:{os.environ.get('SUDO_USER') or getpass.getuser()}"
-    except (KeyError, OSError):  # a user without a name
+    except (KeyError, OSError):  # the user ID has no name
         return f"terminal:uid {os.getuid()}"

@@ -1,4 +1,4 @@
-"""rich's console, to which no text gives orders."""
+"""A rich console that neutralises terminal control characters in the text that it prints."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from gateway.terminal.text import plain
 
 
 class Console(console.Console):
-    """rich's, whose own orders to the terminal are the only ones."""
+    """A rich console that emits only its own control sequences, never those in rendered text."""
 
     def render(
         self, renderable: console.RenderableType, options: console.ConsoleOptions | None = None
     ) -> Iterable[Segment]:
-        """As in rich, with all text made plain."""
+        """Render as rich does, but sanitise all text."""
         for segment in super().render(renderable, options):
             if segment.control or segment.text.isprintable():
                 yield segment

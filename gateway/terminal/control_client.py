@@ -1,4 +1,4 @@
-"""The client of a gateway's control socket."""
+"""Client for a gateway's control socket."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from gateway.api.request import ErrorBody
 from gateway.core.errors import GatewayError
 from gateway.terminal.http_client import SocketConnection, usual_state
 
-ANSWER_TIMEOUT_S: Final = 30.0  # a worn card takes its time
-_TARGET_BYTES_MAX: Final = 4096  # of a request line; more fields go in the body
+ANSWER_TIMEOUT_S: Final = 30.0  # a worn SD card can be slow
+_TARGET_BYTES_MAX: Final = 4096  # limit for the query in the request line; longer queries go in the body
 _FORM: Final = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
 class NoGateway(GatewayError):
-    """Nobody answers there."""
+    """No gateway responds on the control socket."""
 
 
 class Refused(GatewayError):
-    """The gateway says no, and why. `code`: that of HTTP."""
+    """The gateway rejected the request. `code` is the HTTP status code."""
 
     def __init__(self, code: int, reason: str) -> None:
         super().__init__(reason)
@@ -42,9 +42,10 @@ def call(
     missing: str = "",
     timeout_s: float | None = None,
 ) -> bytes:
-    """The answer of the gateway whose state is there. Raises `NoGateway`, `Refused`, `GatewayError`.
+    """Send a request to the gateway with this state directory and return the response body.
 
-    `missing`: what people are told where it knows no such path, because the service is not configured.
+    `missing` is the error message for a 404 response, which means that the service is not configured. Raises
+    `NoGateway`, `Refused` or `GatewayError`.
     """
     path = (state or usual_state()) / SOCKET
     connection = SocketConnection(path, timeout_s=timeout_s or ANSWER_TIMEOUT_S)
@@ -55,11 +56,11 @@ def call(
         else:
             response = connection.fetch(method, f"{target}?{query}" if query else target)
     except PermissionError as error:
-        raise GatewayError(f"{path}: belongs to another user: try with sudo") from error
+        raise GatewayError(f"{path}: permission denied, it belongs to another user: try sudo") from error
     except REQUEST_ERRORS as error:
         reason = describe(error)
         raise NoGateway(
-            f"{path}: no gateway answers ({reason}): say where its state is with --state"
+            f"{path}: no gateway is responding ({reason}): specify its state directory with --state"
         ) from error
     finally:
         connection.close()

@@ -1,4 +1,6 @@
-"""Options of commands that ask a running gateway: where its state is, who asks, and for whom it answers."""
+"""Options of commands that call a running gateway: its state directory, the user's name and the output
+format.
+"""
 
 from __future__ import annotations
 
@@ -9,20 +11,20 @@ from typing import Any, Final, TypeVar
 import click
 
 Command = TypeVar("Command", bound=Callable[..., Any])
-"""A command's function, which an option decorates."""
+"""A command function that an option decorates."""
 
-JSON_OPTION: Final = click.option("--json", "as_json", is_flag=True, help="For programs.")
+JSON_OPTION: Final = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 BY_OPTION: Final = click.option(
     "--by", envvar="SUDO_USER", default="", help="Your name, in addition to the user name."
 )
 
 
 def state_option(parameter: str = "state") -> Callable[[Command], Command]:
-    """`--state`; the command gets it as `parameter`."""
+    """Return the `--state` option, which is passed to the command as `parameter`."""
     return click.option(
         "--state",
         parameter,
         type=click.Path(path_type=Path, file_okay=False),
         metavar="DIR",
-        help="State directory. Default: $STATE_DIRECTORY, else ./state, else that of the service.",
+        help="State directory. Default: $STATE_DIRECTORY, then ./state, then the service's state directory.",
     )

@@ -1,4 +1,4 @@
-"""The address at which commands look for a gateway if none runs in this directory or as a service."""
+"""The URL that commands use if no gateway is running in this directory or as a service."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Documents that people send and look at with tools, past the gateway: in its audit, before it is done."""
+"""Audits documents that users send or view with command-line tools, bypassing the gateway.
+
+The record is written to the gateway's audit directory before the action.
+"""
 
 from __future__ import annotations
 
@@ -10,16 +13,18 @@ from typing import Final
 
 from gateway.core.errors import GatewayError
 
-STEM: Final = "documents-terminal"  # of the files, beside those of the gateway
+STEM: Final = "documents-terminal"  # name stem of the audit files, which are next to the gateway's
 
 
 class TerminalDocuments:
-    """Of one command. Lines have no patient's data."""
+    """The document audit writer for one command. Its records contain no patient data."""
 
     def __init__(self, state: Path | None) -> None:
-        """`state`: of the gateway; None: that of this directory, else of the installed one.
+        """`state` is the gateway's state directory.
 
-        On a machine without a gateway there is no audit, and people are told. Raises `GatewayError`.
+        None selects the local one, or else that of the installed gateway.
+
+        On a machine without a gateway, nothing is audited and a notice is printed. Raises `GatewayError`.
         """
         from gateway.terminal.http_client import usual_state
         from gateway.terminal.text import echo
@@ -27,13 +32,16 @@ class TerminalDocuments:
         directory = state or usual_state()
         self._state: Final = directory if directory.is_dir() else None
         if self._state is None and state is not None:
-            raise GatewayError(f"{state}: is not there, expected the state directory of a gateway")
+            raise GatewayError(f"{state}: does not exist, expected the state directory of a gateway")
         if self._state is None:
-            echo("in no audit: no gateway is here, or its state is elsewhere (--state)", err=True)
+            echo(
+                "not audited: no gateway found here; if its state directory is elsewhere, use --state",
+                err=True,
+            )
 
     def write(
         self,
-        did: str,
+        action: str,
         *,
         destination: str = "",
         ids: Sequence[str] = (),
@@ -42,9 +50,12 @@ class TerminalDocuments:
         label: str = "",
         reason: str = "",
     ) -> None:
-        """On disk when it returns. Raises `GatewayError`: then it must not be done.
+        """Write an audit record and sync it to disk.
 
-        `did`: send, refused, read, search or look. The rest is as in the lines of the gateway.
+        If this raises `GatewayError`, the action must not be performed.
+
+        The action is send, refused, read, search or look. The other arguments are as in the gateway's audit
+        records.
         """
         if self._state is None:
             return
@@ -53,10 +64,10 @@ class TerminalDocuments:
         from gateway.disk.filesystem import RealFileSystem
         from gateway.terminal.access_audit import audit_directory, who
 
-        said = {
+        fields = {
             "time": rfc3339(time.time_ns()),
             "by": who(),
-            "did": did,
+            "did": action,
             "destination": destination,
             "ids": ids,
             "label": label,
@@ -64,7 +75,7 @@ class TerminalDocuments:
             "places": places,
             "reason": reason,
         }
-        line = {name: value for name, value in said.items() if value}
+        line = {name: value for name, value in fields.items() if value}
         with (
             audit_directory(self._state, STEM) as directory,
             closing(Series(RealFileSystem(), directory, STEM)) as series,

@@ -1,4 +1,4 @@
-"""Reads the HTTP service of a running gateway."""
+"""Client for the HTTP API of a running gateway."""
 
 from __future__ import annotations
 
@@ -22,43 +22,46 @@ T = TypeVar("T")
 
 
 class Refused(NotAGateway):
-    """It answers, and not what was asked for."""
+    """The server responded with a status other than 200."""
 
     def __init__(self, what: str, code: int, reason: str) -> None:
-        super().__init__(f"{what}: answered {code}, expected 200: {reason}")
+        super().__init__(f"{what}: HTTP status {code}, expected 200: {reason}")
         self.code: Final = code
         self.reason: Final = reason
 
 
 class GatewayClient:
-    """Reads the HTTP service of one gateway over one kept connection."""
+    """Client for the HTTP API of one gateway, over a single persistent connection."""
 
     def __init__(self, url: str, *, timeout_s: float = ANSWER_TIMEOUT_S) -> None:
-        """Raises `NotAGateway` when `url` is not an http address."""
+        """Raises `NotAGateway` if `url` is not an HTTP address."""
         self._connection, self.url = open_connection(url, timeout_s=timeout_s)
 
     def points(self, *, since: int = 0) -> Points:
-        """`/v1/points`; raises `LinkError`, `NotAGateway`."""
+        """Fetch `/v1/points`. Raises `LinkError` or `NotAGateway`."""
         return self.get(f"/v1/points?since={since}" if since else "/v1/points", Points)
 
     def status(self) -> Status:
-        """`/v1/status`; raises `LinkError`, `NotAGateway`."""
+        """Fetch `/v1/status`. Raises `LinkError` or `NotAGateway`."""
         return self.get("/v1/status", Status)
 
     def uplinks(self) -> LineList:
-        """`/v1/uplinks`; raises `LinkError`, `NotAGateway`."""
+        """Fetch `/v1/uplinks`. Raises `LinkError` or `NotAGateway`."""
         return self.get(LINES_PATH, LineList)
 
     def health(self) -> Health:
-        """`/healthz`, whatever its code; raises `LinkError`, `NotAGateway`."""
+        """Fetch `/healthz`, accepting any status code. Raises `LinkError` or `NotAGateway`."""
         return self.get("/healthz", Health)
 
     def frames(self, link: str, *, since: int) -> Frames:
-        """`/v1/links/NAME/frames`; raises `LinkError`, `NotAGateway`."""
+        """Fetch `/v1/links/NAME/frames`. Raises `LinkError` or `NotAGateway`."""
         return self.get(f"/v1/links/{quote(link, safe='')}/frames?since={since}", Frames)
 
     def watch_frames(self, link: str, *, for_s: float) -> Frames:
-        """Have frames kept for so long; raises `LinkError`, `NotAGateway`."""
+        """Make the gateway capture a link's frames for `for_s` seconds.
+
+        Raises `LinkError` or `NotAGateway`.
+        """
         path = f"/v1/links/{quote(link, safe='')}/frames?for={for_s:g}s"
         return self.get(path, Frames, method="PUT")
 
@@ -66,8 +69,8 @@ class GatewayClient:
         """Send a GET request. Raises `GatewayError` with the reason if the gateway rejects it."""
         try:
             return self.get(f"{path}?{urlencode(fields)}", kind)
-        except Refused as refused:
-            raise GatewayError(refused.reason) from None
+        except Refused as error:
+            raise GatewayError(error.reason) from None
 
     def close(self) -> None:
         """Close the connection."""
@@ -86,7 +89,7 @@ class GatewayClient:
         try:
             return msgspec.json.decode(body, type=kind)
         except msgspec.DecodeError as error:
-            raise NotAGateway(f"{self.url}{path}: the answer is not that of a gateway: {error}") from error
+            raise NotAGateway(f"{self.url}{path}: the response is not from a gateway: {error}") from error
 
     def _ask(self, path: str, method: str) -> Reply:
         try:
@@ -97,7 +100,7 @@ class GatewayClient:
 
 
 def _reason(body: bytes) -> str:
-    """What a gateway says in a refusal; else what came, shortened."""
+    """Return the error message in a gateway's error response, or else the truncated body."""
     try:
         return msgspec.json.decode(body, type=ErrorBody).error
     except msgspec.DecodeError:

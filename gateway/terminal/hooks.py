@@ -1,4 +1,6 @@
-"""What a feature adds to the gateway's own commands: `check`, `plan`, `watch`, `journal` and `service`."""
+"""Hooks through which a feature extends the built-in commands `check`, `plan`, `watch`, `journal` and
+`service`.
+"""
 
 # ruff: noqa: ARG002 - the base class ignores the arguments that subclasses use
 
@@ -47,7 +49,7 @@ class NoticeLine(msgspec.Struct, frozen=True):
 
     title: str  # at most 7 characters
     text: str
-    style: str = "yellow"  # a style of rich
+    style: str = "yellow"  # a rich style
 
 
 class ConnectionLine(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,7 +76,7 @@ class ServiceReport(msgspec.Struct, frozen=True):
     """A feature's part of `gateway service status`."""
 
     lines: tuple[tuple[str, str], ...] = ()  # heading and text
-    findings: tuple[tuple[str, str], ...] = ()  # what is wrong, and what to do
+    findings: tuple[tuple[str, str], ...] = ()  # pairs of problem and remedy
 
 
 class CommandHooks:
@@ -92,7 +94,7 @@ class CommandHooks:
         return ()
 
     def remarks(self, site: Site) -> Iterable[str]:
-        """Return phrases that follow the numbers in that line."""
+        """Return phrases that follow the counts in the last line of `gateway check`."""
         return ()
 
     def plan_lines(self, compiled: Compiled) -> Iterable[str]:
@@ -104,7 +106,7 @@ class CommandHooks:
         return {}
 
     def watch_lines(self, status: Status) -> Iterable[NoticeLine | ConnectionLine]:
-        """Return lines for the foot of `gateway watch`."""
+        """Return lines for the footer of `gateway watch`."""
         return ()
 
     def journal_parts(self, journal: Path) -> Iterable[JournalPart]:
@@ -142,7 +144,7 @@ def collect(hook: Callable[[CommandHooks], Iterable[T]], on_error: Callable[[str
 
 
 def watch_pages() -> dict[str, PageReader]:
-    """Return the pages of `gateway watch` that features add. Of two with one name, the first is used."""
+    """Return the pages of `gateway watch` that features add. If two have the same name, the first is used."""
     pages: dict[str, PageReader] = {}
     for name, read in collect(lambda hooks: hooks.watch_pages().items()):
         pages.setdefault(name, read)

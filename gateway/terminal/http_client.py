@@ -1,4 +1,6 @@
-"""Connections to a running gateway: to an address, or to the control socket in its state directory."""
+"""Connections to a running gateway, by network address or through the control socket in its
+state directory.
+"""
 
 from __future__ import annotations
 
@@ -16,20 +18,19 @@ from gateway.terminal.default_url import DEFAULT_URL
 LOOK_S: Final = 0.5
 # Limit (Command line): One response of a running gateway to a command.
 # Beyond: The command fails and names the limit.
-RESPONSE_BYTES_MAX: Final = 256_000_000  # a million tags
+RESPONSE_BYTES_MAX: Final = 256_000_000  # enough for a million tags
 # Limit (Command line): Slowest transfer between a command and a running gateway.
-# Beyond: The command fails once the transfer is behind by its timeout, which is 2 s to 40 s (1 h for files).
-# Value: {} per second
+# Beyond: The command fails once the transfer lags by its timeout, which is 2 s to 40 s (1 h for files).
 BYTES_PER_S_MIN: Final = 1000
 _BY_SOCKET: Final = "unix:"
 
 
 class NotAGateway(GatewayError):
-    """Something answers at that address, but not a gateway."""
+    """The address is invalid, or the server that responds there is not a gateway."""
 
 
 class SocketConnection(BoundedHttp):
-    """HTTP over a socket of the file system."""
+    """An HTTP connection over a Unix domain socket."""
 
     def __init__(self, path: Path, *, timeout_s: float) -> None:
         super().__init__(
@@ -38,7 +39,7 @@ class SocketConnection(BoundedHttp):
         self._path = path
 
     def connect(self) -> None:
-        """As `HTTPConnection.connect`."""
+        """Connect to the Unix domain socket."""
         self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.sock.settimeout(self.timeout)
         with address_of(self._path) as address:
@@ -46,16 +47,16 @@ class SocketConnection(BoundedHttp):
 
 
 def open_connection(url: str, *, timeout_s: float) -> tuple[BoundedHttp, str]:
-    """A connection that opens with its first request, and the address as it was understood.
+    """Return a connection that opens on its first request, and the normalised address.
 
-    Raises `NotAGateway` when `url` is neither an http address nor `unix:` with the path of a socket.
+    Raises `NotAGateway` if `url` is neither an HTTP address nor `unix:` followed by a socket path.
     """
     if url.startswith(_BY_SOCKET):
         return SocketConnection(Path(url.removeprefix(_BY_SOCKET)), timeout_s=timeout_s), url
     try:
         parts = urlsplit(url if "//" in url else f"//{url}", scheme="http")
         host, port = parts.hostname, parts.port
-    except ValueError:  # a port or an IPv6 address that is none
+    except ValueError:  # invalid port or IPv6 address
         host, port = None, None
     if not host or parts.scheme != "http":
         raise NotAGateway(f"found {url!r}, expected an address such as {DEFAULT_URL}")
@@ -66,18 +67,20 @@ def open_connection(url: str, *, timeout_s: float) -> tuple[BoundedHttp, str]:
 
 
 def usual_state() -> Path:
-    """Of this directory's gateway, else of the installed one."""
-    own = state_directory()
-    return own if (own / SOCKET).exists() or not INSTALLED_STATE.exists() else INSTALLED_STATE
+    """Return the state directory of the gateway in this directory, or else that of the installed gateway."""
+    local_state = state_directory()
+    return local_state if (local_state / SOCKET).exists() or not INSTALLED_STATE.exists() else INSTALLED_STATE
 
 
 def running_here() -> str | None:
-    """The address of the gateway whose state is in this directory, else of the installed one."""
+    """Return the `unix:` address of the local or installed gateway, or None if its socket is
+    not reachable.
+    """
     path = usual_state() / SOCKET
     connection = SocketConnection(path, timeout_s=LOOK_S)
     try:
         connection.connect()
-    except OSError:  # none runs, or it is another user's
+    except OSError:  # no gateway is running, or it belongs to another user
         return None
     finally:
         connection.close()

@@ -1,4 +1,4 @@
-"""What the subcommands of `gateway journal` share: positions, sizes and the report of damage."""
+"""Helpers for the subcommands of `gateway journal`: positions, sizes and the damage report."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def report_damage(views: list[tuple[str, LaneView]]) -> int:
     for lane, problem in damage[:LISTED_MAX]:
         echo(f"lane {lane}: damaged: {problem}", err=True)
     if len(damage) > LISTED_MAX:
-        echo(f"and {len(damage) - LISTED_MAX} more damaged places", err=True)
+        echo(f"and {len(damage) - LISTED_MAX} more damaged ranges", err=True)
     missing = [f"lane {name}: missing: {problem}" for name, view in views for problem in view.missing]
     for line in missing[:LISTED_MAX]:
         echo(line, err=True)

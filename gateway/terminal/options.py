@@ -1,4 +1,4 @@
-"""Options that are read as the same words in a configuration are: `10.0.0.5:502`, `19200-8E1`, `200ms`."""
+"""Option types that use the same syntax as the configuration: `10.0.0.5:502`, `19200-8E1`, `200ms`."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from typing import Any, Final
 import click
 
 
-class Read(click.ParamType):  # type: ignore[type-arg]  # generic in its stubs only
-    """An option that a function reads."""
+class Read(click.ParamType):  # type: ignore[type-arg]  # only generic in its type stubs
+    """An option type whose value is parsed by a function."""
 
     def __init__(self, name: str, read: Callable[[str], Any]) -> None:
         self.name = name
         self._read = read
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """Raises `click.BadParameter` with what is expected."""
+        """Parse the value. Raise `click.BadParameter` with the expected form if it is invalid."""
         from pydantic_core import PydanticCustomError
 
         if not isinstance(value, str):
@@ -35,7 +35,7 @@ def _read_duration(text: str) -> int:
 
 
 def address(port: int) -> Read:
-    """`HOST:PORT`, with this port where none is given."""
+    """Return an option type for `HOST:PORT`, with `port` as the default port."""
 
     def read(text: str) -> Any:
         from gateway.config.values import host_port
@@ -50,4 +50,6 @@ FILE: Final = click.Path(path_type=Path, dir_okay=False)
 
 
 class PlaceOption(click.Option):
-    """Says where a device is, for a tool that can also take a link of a configuration."""
+    """An option that specifies a device's address, for tools that can also use a link from a
+    configuration.
+    """

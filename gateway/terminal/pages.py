@@ -1,4 +1,4 @@
-"""Draws a page of `gateway watch` other than the tags, and builds the page of the links, worst first."""
+"""Renders the pages of `gateway watch` other than the tag table, and builds the links page, worst first."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _STYLES: Final = {"bad": "bold red", "warning": "yellow", "good": "", "silenced"
 
 
 class PageView:
-    """Shows the newest page, and says so when the gateway no longer answers."""
+    """Displays the latest page, and shows an error when the gateway stops responding."""
 
     def __init__(self, *, glyphs: Glyphs = UNICODE, now: Callable[[], float] = time.monotonic) -> None:
         self._glyphs: Final = glyphs
@@ -31,15 +31,15 @@ class PageView:
         self._printed: Page | None = None
 
     def update(self, page: Page) -> None:
-        """What the gateway just told."""
+        """Store a page that was just received from the gateway."""
         self._page, self._heard, self._fault = page, self._now(), ""
 
-    def lose(self, fault: str) -> None:
-        """Nothing on the screen may look fresh."""
-        self._fault = fault
+    def lose(self, error: str) -> None:
+        """Record that the gateway is not responding, so that the page is shown as stale."""
+        self._fault = error
 
     def plain_lines(self, *, limit: int) -> list[str]:
-        """For logs: the page, where it is another than the last one."""
+        """Return the page as plain lines for logs, or no lines if it has not changed."""
         page = self._page
         if self._fault or page is None:
             return [self._fault or "waiting for the gateway"]
@@ -64,35 +64,35 @@ class PageView:
             return Group(Text(self._fault or "waiting for the gateway", style="dim"))
         head = Text(page.head, style="bold", no_wrap=True, overflow="ellipsis")
         if self._fault:
-            silent = duration(self._now() - self._heard)
-            head = Text(f"NO ANSWER for {silent}: {self._fault}", style="bold red", no_wrap=True)
+            silent_for = duration(self._now() - self._heard)
+            head = Text(f"NO RESPONSE for {silent_for}: {self._fault}", style="bold red", no_wrap=True)
         if not page.rows:
             return Group(head, Text(), Text(page.nothing, style="dim"))
-        room = max(height - 4, 1)
-        shown = page.rows if len(page.rows) <= room else page.rows[: room - 1]
+        rows_max = max(height - 4, 1)
+        visible_rows = page.rows if len(page.rows) <= rows_max else page.rows[: rows_max - 1]
         table = Table(box=None, expand=True, padding=(0, 2, 0, 0), header_style="dim")
         for number, title in enumerate(page.columns):
             is_last = number == len(page.columns) - 1
             table.add_column(title, no_wrap=True, overflow="ellipsis", ratio=1 if is_last else None)
-        for row in shown:
+        for row in visible_rows:
             style = "dim" if self._fault else _STYLES[row.level]
             table.add_row(*(Text(cell) for cell in row.cells), style=style)
-        if len(shown) < len(page.rows):
-            more = Text(f"{self._glyphs.more} {len(page.rows) - len(shown)} more", style="dim")
+        if len(visible_rows) < len(page.rows):
+            more = Text(f"{self._glyphs.more} {len(page.rows) - len(visible_rows)} more", style="dim")
             return Group(head, Text(), table, more)
         return Group(head, Text(), table)
 
 
 def links_page(status: Status) -> Page:
-    """Each link with its devices, then the links where others read from the gateway."""
+    """Build the page that lists each link with its devices, followed by the server links."""
     columns = ("link", "state", "requests/s", "values/s", "busy", "timeouts", "errors", "")
     links = sorted(status.links, key=_is_well)
     rows = [row for link in links for row in _link(link)]
-    for server in sorted(status.servers, key=lambda one: one.state == "up"):
+    for server in sorted(status.servers, key=lambda server: server.state == "up"):
         clients = f"{server.address}  {count(server.connections)} clients  {count(server.points)} points"
-        said = f"{clients}  {server.reason}".rstrip()
+        details = f"{clients}  {server.reason}".rstrip()
         level = "good" if server.state == "up" else "bad"
-        rows.append(Row((server.name, server.state, "", "", "", "", "", said), level))
+        rows.append(Row((server.name, server.state, "", "", "", "", "", details), level))
     up = sum(link.state == "up" for link in links)
     head = f"{status.gateway}  {up} of {len(links)} links up"
     return Page(head, columns, tuple(rows), "no links are configured")
@@ -102,12 +102,12 @@ def _is_well(link: LinkStatus) -> bool:
     return (
         link.state == "up"
         and not link.warning
-        and all(one.state in {"ok", "unknown"} for one in link.devices)
+        and all(device.state in {"ok", "unknown"} for device in link.devices)
     )
 
 
 def _link(link: LinkStatus) -> Sequence[Row]:
-    said = f"{link.peer}  {link.reason or link.warning}".rstrip()
+    details = f"{link.peer}  {link.reason or link.warning}".rstrip()
     figures = (
         rate(link.requests_per_s),
         rate(link.points_per_s),
@@ -116,7 +116,7 @@ def _link(link: LinkStatus) -> Sequence[Row]:
         count(link.errors_total),
     )
     level = "bad" if link.state != "up" else "warning" if link.warning else "good"
-    rows = [Row((link.name, link.state, *figures, said), level)]
+    rows = [Row((link.name, link.state, *figures, details), level)]
     for device in link.devices:
         level = "good" if device.state in {"ok", "unknown"} else "bad"
         failures = count(device.failures_total)

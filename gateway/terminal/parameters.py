@@ -7,28 +7,29 @@ from typing import Final
 
 import click
 
-EXIT_CONFIG: Final = 78  # EX_CONFIG of sysexits.h; the unit file tells systemd not to restart on it
+EXIT_CONFIG: Final = 78  # EX_CONFIG in sysexits.h; the unit file tells systemd not to restart on this code
 config_argument: Final = click.argument("config", type=click.Path(path_type=Path), metavar="DIR")
 config_option: Final = click.option(
     "--config",
     type=click.Path(path_type=Path),
     metavar="DIR",
-    help="The configuration. Default: this directory if it has a gateway.yaml, else /etc/edge-gateway.",
+    help="Configuration directory. Default: the current directory if it has a gateway.yaml, otherwise "
+    "/etc/edge-gateway.",
 )
 
 
-def configuration(given: Path | None) -> Path:
+def configuration(path: Path | None) -> Path:
     """Return the value of `--config`, or its default: this directory, else that of the installed service."""
     from gateway.config.files import MAIN_FILE
     from gateway.disk.state_directory import INSTALLED_CONFIG
 
-    if given is not None:
-        return given
+    if path is not None:
+        return path
     return Path() if Path(MAIN_FILE).exists() else INSTALLED_CONFIG
 
 
 def parse_duration_ns(text: str) -> int:
-    """A duration such as 10ms. Raises `click.BadParameter`."""
+    """Parse a duration such as `10ms` into nanoseconds. Raises `click.BadParameter`."""
     from pydantic_core import PydanticCustomError
 
     from gateway.config.values import duration_ns

@@ -1,4 +1,7 @@
-"""Asks for passwords: hidden on a terminal, the next line of anything else. None is ever an argument."""
+"""Prompts for passwords: without echo on a terminal, otherwise as the next line of standard input.
+
+Passwords are never passed as arguments.
+"""
 
 from __future__ import annotations
 
@@ -11,30 +14,30 @@ from gateway.core.errors import GatewayError
 
 
 def ask_password(user: str, *, is_new: bool = False) -> str:
-    """`is_new`: typed twice."""
-    return _ask(f"Password of {user}", is_new=is_new)
+    """Prompt for a user's password. If `is_new` is true, it must be entered twice."""
+    return _ask(f"Password for {user}", is_new=is_new)
 
 
 def ask_passphrase(file: Path, *, is_new: bool = False) -> str:
-    """Of an encrypted file. `is_new`: typed twice."""
-    return _ask(f"Passphrase of {file}", is_new=is_new)
+    """Prompt for the passphrase of an encrypted file. If `is_new` is true, it must be entered twice."""
+    return _ask(f"Passphrase for {file}", is_new=is_new)
 
 
-def _ask(what: str, *, is_new: bool) -> str:
+def _ask(prompt: str, *, is_new: bool) -> str:
     if sys.stdin.isatty():
-        return str(click.prompt(what, hide_input=True, confirmation_prompt=is_new))
+        return str(click.prompt(prompt, hide_input=True, confirmation_prompt=is_new))
     return sys.stdin.readline().rstrip("\r\n")
 
 
 def read_passphrase(file: Path) -> str:
-    """The one line of a text file, however an editor ended it. Raises `GatewayError`."""
+    """Read a passphrase from a one-line text file, ignoring its line ending. Raises `GatewayError`."""
     try:
         text = file.read_bytes().decode("utf-8-sig")
     except OSError as error:
         raise GatewayError(f"{file}: {error.strerror or error}") from error
     except UnicodeDecodeError:
-        raise GatewayError(f"{file}: found other bytes, expected a passphrase as UTF-8 text") from None
+        raise GatewayError(f"{file}: found invalid UTF-8, expected a passphrase as UTF-8 text") from None
     lines = text.rstrip("\r\n").splitlines()
     if len(lines) != 1:
-        raise GatewayError(f"{file}: found {len(lines)} lines, expected a passphrase in one line")
+        raise GatewayError(f"{file}: found {len(lines)} lines, expected a passphrase on one line")
     return lines[0]

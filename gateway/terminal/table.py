@@ -1,6 +1,8 @@
-"""The live table: points above, rates, links, uplinks and journal below, in whatever room the terminal gives.
+"""The live table of `gateway watch`: points on top; rates, links, uplinks and journal below; sized to the
+terminal.
 
-Pure drawing: `TableView` remembers what it showed, to mark what changed; time comes in as an argument.
+This module only renders. `TableView` remembers what it showed in order to mark changes, and the time is
+passed in as an argument.
 """
 
 from __future__ import annotations
@@ -28,13 +30,13 @@ from gateway.pipeline.views.source import (
 from gateway.terminal.hooks import ConnectionLine, NoticeLine, collect
 
 CHANGE_SHOWN_NS: Final = 700_000_000
-STALE_AGE_S: Final = 10.0  # older ages stand out; slow scans are older than fast ones and still fine
+STALE_AGE_S: Final = 10.0  # older values are highlighted; tags of slow scans can be older and still be fine
 DECIMALS_MAX: Final = 3
-WIDE_COLUMNS: Final = 114  # from here on two columns of points fit side by side
-DESCRIBED_COLUMNS: Final = 72  # from here on there is room for what tags are
-ROOMY_LINES: Final = 16  # below that no blank lines are spent
+WIDE_COLUMNS: Final = 114  # minimum width for two columns of points side by side
+DESCRIBED_COLUMNS: Final = 72  # minimum width for showing tag descriptions
+ROOMY_LINES: Final = 16  # minimum height for blank separator lines
 EVENTS_MAX: Final = 3
-NOTICE_SHOWN_S: Final = 300.0  # what goes on says so again: in the lines of links, uplinks and health
+NOTICE_SHOWN_S: Final = 300.0  # ongoing problems remain visible in the link, uplink and health lines
 _MORE_COLUMNS: Final[tuple[tuple[str, int, JustifyMethod], ...]] = (
     ("unit", 5, "left"),
     ("quality", 9, "left"),
@@ -45,7 +47,7 @@ _STATE_STYLES: Final = {"up": "green", "ok": "green", "connecting": "yellow", "d
 
 
 class Glyphs(msgspec.Struct, frozen=True):
-    """The few signs used, for terminals with and without Unicode."""
+    """The symbols that the table uses, for terminals with or without Unicode."""
 
     dash: str
     more: str
@@ -62,12 +64,12 @@ ASCII: Final = Glyphs("-", "...", "^", "v", "*", "o", "|", is_unicode=False)
 
 
 def glyphs_for(console: Console) -> Glyphs:
-    """What this terminal can show."""
+    """Return the glyph set that the terminal's encoding supports."""
     return UNICODE if console.encoding.lower().startswith("utf") else ASCII
 
 
 class _Memory(msgspec.Struct):
-    """What was shown of one point."""
+    """The display state of one point: its last value, number of decimals and change mark."""
 
     shown: object
     decimals: int = 0
@@ -76,7 +78,7 @@ class _Memory(msgspec.Struct):
 
 
 class TableView:
-    """One picture of a gateway: feed it with `update`, print it with rich at any size."""
+    """The live table of one gateway. Feed it with `update` and print it with rich at any size."""
 
     def __init__(self, *, glyphs: Glyphs = UNICODE) -> None:
         self._glyphs = glyphs
@@ -87,24 +89,27 @@ class TableView:
         self._heard_ns = 0
         self._fault = ""
         self._events: list[Text] = []
-        self._keys: list[str] = []  # of the events
-        self._said: list[str] = []  # events printed last, as plain lines
+        self._keys: list[str] = []  # key of each entry in `_events`
+        self._said: list[str] = []  # events most recently printed as plain lines
         self._printed: dict[str, int] = {}  # change counter of each point when it was last printed
 
     def update(self, *, points: Points, status: Status, now_ns: int) -> None:
-        """What the gateway just told."""
+        """Store the points and status that were just received from the gateway."""
         self._points, self._status = points.points, status
         self._now_ns = self._heard_ns = now_ns
         self._fault = ""
         for point in points.points:
             self._remember(point, now_ns)
 
-    def lose(self, fault: str, *, now_ns: int) -> None:
-        """The gateway does not answer: nothing on the screen may look fresh."""
-        self._fault, self._now_ns = fault, now_ns
+    def lose(self, error: str, *, now_ns: int) -> None:
+        """Record that the gateway is not responding, so that everything is shown as stale."""
+        self._fault, self._now_ns = error, now_ns
 
     def note(self, event: str, *, style: str = "", key: str = "") -> None:
-        """One line at the bottom; the last few stay. A line with the `key` of an earlier one replaces it."""
+        """Add an event line at the bottom, keeping only the last few.
+
+        It replaces an earlier line with the same `key`.
+        """
         line = Text(event, style=style)
         if key and key in self._keys:
             at = self._keys.index(key)
@@ -116,15 +121,15 @@ class TableView:
             self._keys = [*self._keys, key][-EVENTS_MAX:]
 
     def _remember(self, point: PointView, now_ns: int) -> None:
-        shown = (point.value, point.text, point.quality)
+        current = (point.value, point.text, point.quality)
         memory = self._memory.get(point.name)
         if memory is None:
-            memory = self._memory[point.name] = _Memory(shown=shown)
-        elif memory.shown != shown:
+            memory = self._memory[point.name] = _Memory(shown=current)
+        elif memory.shown != current:
             before = memory.shown[0] if isinstance(memory.shown, tuple) else None
             memory.mark = self._direction(before, point)
             memory.marked_ns = now_ns
-            memory.shown = shown
+            memory.shown = current
         if isinstance(point.value, float):
             memory.decimals = max(memory.decimals, _decimals(point.value))
 
@@ -133,12 +138,14 @@ class TableView:
         numbers = isinstance(before, (int, float)) and isinstance(after, (int, float))
         if not numbers or isinstance(after, bool) or point.text is not None:
             return self._glyphs.changed
-        return self._glyphs.up if after > before else self._glyphs.down  # type: ignore[operator]  # numbers, see above
+        return self._glyphs.up if after > before else self._glyphs.down  # type: ignore[operator]  # numbers
 
     # Plain lines
 
     def plain_lines(self, *, limit: int) -> list[str]:
-        """For logs: one line of state, then every point whose value or quality is new since the last call."""
+        """Return plain lines for logs: a status line, then each point whose value or quality changed since
+        the last call.
+        """
         if self._fault or self._status is None:
             return [self._fault or "waiting for the first values"]
         status = self._status
@@ -154,19 +161,19 @@ class TableView:
             lines.append("  " + " ".join(filter(None, parts)))
         if len(fresh) > limit:
             lines.append(f"  {self._glyphs.more} {len(fresh) - limit} more changed")
-        events = [f"held: {one.said()}" for one in status.interventions]
+        events = [f"override: {override.said()}" for override in status.interventions]
         peers: tuple[LinkStatus | ServerStatus | UplinkStatus, ...] = (
             *status.links,
             *status.servers,
             *status.uplinks,
         )
-        events += [f"{one.name}: {one.reason}" for one in peers if one.state != "up" and one.reason]
+        events += [f"{peer.name}: {peer.reason}" for peer in peers if peer.state != "up" and peer.reason]
         events += [event.plain for event in self._events]
         lines += [f"  {event}" for event in events if event not in self._said]
         self._said = events
         return lines if self._glyphs.is_unicode else [ascii_text(line) for line in lines]
 
-    # Drawing
+    # Rendering
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         height = options.height or console.size.height
@@ -174,15 +181,16 @@ class TableView:
             yield segment if self._glyphs.is_unicode else Segment(ascii_text(segment.text), *segment[1:])
 
     def picture(self, *, width: int, height: int) -> RenderableType:
-        """Everything in `width` by `height` cells; rows that do not fit are counted, not scrolled."""
+        """Render the view into `width` by `height` cells. Rows that do not fit are counted, not scrolled."""
         if self._status is None:
             return Text(self._fault or f"waiting for the first values {self._glyphs.more}", style="dim")
-        is_roomy = height >= ROOMY_LINES
+        is_spacious = height >= ROOMY_LINES
         head = self._head(self._status, width)
-        foot = self._foot(self._status, width=width, lines_max=max(height - (9 if is_roomy else 5), 1))
-        blanks = [Text()] if is_roomy else []
-        room = max(height - len(foot) - 2 - 2 * len(blanks), 1)  # the head's line and the table's own header
-        return Group(head, *blanks, self._body(width, room), *blanks, *foot)
+        foot = self._foot(self._status, width=width, lines_max=max(height - (9 if is_spacious else 5), 1))
+        blanks = [Text()] if is_spacious else []
+        # 2 lines for the title and the table header
+        rows_max = max(height - len(foot) - 2 - 2 * len(blanks), 1)
+        return Group(head, *blanks, self._body(width, rows_max), *blanks, *foot)
 
     def _head(self, status: Status, width: int) -> Text:
         counts = status.points
@@ -200,7 +208,7 @@ class TableView:
         if self._fault:
             silent_s = (self._now_ns - self._heard_ns) / 1e9
             head = Text(
-                f" {status.gateway}  NO ANSWER for {duration(silent_s)}: {self._fault}", style="bold red"
+                f" {status.gateway}  NO RESPONSE for {duration(silent_s)}: {self._fault}", style="bold red"
             )
             head.no_wrap, head.overflow = True, "ellipsis"
         head.truncate(width)
@@ -209,18 +217,18 @@ class TableView:
     def _between(self, *parts: str) -> str:
         return "".join(f" {self._glyphs.separator} {part}" for part in parts if part)
 
-    def _body(self, width: int, room: int) -> RenderableType:
+    def _body(self, width: int, rows_max: int) -> RenderableType:
         points = self._points
         if not points:
             return Text("no points are configured", style="dim")
-        columns = 2 if width >= WIDE_COLUMNS and len(points) > room else 1
-        if len(points) <= room * columns:
-            shown, hidden = list(points), list[PointView]()
+        columns = 2 if width >= WIDE_COLUMNS and len(points) > rows_max else 1
+        if len(points) <= rows_max * columns:
+            visible, hidden = list(points), list[PointView]()
         else:
-            room = max(room - 1, 1)  # the line that counts what is hidden
-            shown, hidden = _most_telling(points, room * columns)
-        per_column = -(-len(shown) // columns)
-        tables = [self._table(part, width // columns) for part in _chunks(shown, per_column)]
+            rows_max = max(rows_max - 1, 1)  # reserve a line for the count of hidden points
+            visible, hidden = _most_telling(points, rows_max * columns)
+        per_column = -(-len(visible) // columns)
+        tables = [self._table(part, width // columns) for part in _chunks(visible, per_column)]
         side_by_side: RenderableType = tables[0]
         if len(tables) > 1:
             grid = Table.grid(padding=(0, 3, 0, 0))
@@ -237,12 +245,15 @@ class TableView:
         return Text(text, style="red" if bad else "dim", no_wrap=True, overflow="ellipsis")
 
     def _table(self, points: Sequence[PointView], width: int) -> Table:
-        """Narrow terminals lose the age, then the unit, then the quality; a bad value is a dash anyway."""
-        kept = 5 if width >= 57 else 4 if width >= 50 else 3 if width >= 44 else 2
+        """Build a table of points.
+
+        Narrow terminals omit the age, then the unit, then the quality; a bad value is still shown as a dash.
+        """
+        column_count = 5 if width >= 57 else 4 if width >= 50 else 3 if width >= 44 else 2
         table = Table(box=None, pad_edge=False, padding=(0, 1), header_style="dim", collapse_padding=True)
         table.add_column(" tag", no_wrap=True, overflow="ellipsis", min_width=min(14, width // 2))
         table.add_column("value", no_wrap=True, min_width=min(11, width // 2))
-        for title, min_width, justify in _MORE_COLUMNS[: kept - 2]:
+        for title, min_width, justify in _MORE_COLUMNS[: column_count - 2]:
             table.add_column(title, no_wrap=True, overflow="ellipsis", min_width=min_width, justify=justify)
         is_described = width >= DESCRIBED_COLUMNS and any(point.description for point in points)
         if is_described:
@@ -253,7 +264,7 @@ class TableView:
             device, _, tag = point.name.partition("/")
             name = Text.assemble(" ", (f"{device}/", "dim"), (tag, "bold"))
             cells = [name, self._cell(point, text, before_point), Text(point.unit)]
-            cells = [*cells, self._quality(point), self._age(point)][:kept]
+            cells = [*cells, self._quality(point), self._age(point)][:column_count]
             if is_described:
                 cells.append(Text(point.description, style="dim"))
             table.add_row(*cells)
@@ -274,7 +285,7 @@ class TableView:
         return str(value)
 
     def _cell(self, point: PointView, text: str, before_point: int) -> Text:
-        """The value, its decimal point in line with the others', and a mark for a moment after a change."""
+        """Return a value cell, aligned at the decimal point and briefly marked after a change."""
         memory = self._memory[point.name]
         is_number = _is_number(point, text)
         indent = before_point - _width_before_point(text) if is_number else 0
@@ -290,7 +301,7 @@ class TableView:
 
     def _quality(self, point: PointView) -> Text:
         if self._fault:
-            return Text("no answer", style="red")  # nobody knows what the value is worth now
+            return Text("no response", style="red")  # the current quality is unknown
         level, _, reason = point.quality.partition("/")
         if level == "good":
             return Text(point.quality, style="green")
@@ -329,8 +340,8 @@ class TableView:
         ]
         notices = [*alerts, *_held(status), *notices]
         events = self._events[-(EVENTS_MAX if lines_max > EVENTS_MAX + 3 else 1) :]
-        room = max(lines_max - len(notices) - len(events) - 1, 2)
-        lines = self._fitting(connections, room)
+        available_lines = max(lines_max - len(notices) - len(events) - 1, 2)
+        lines = self._fitting(connections, available_lines)
         lines += [self._journal(status), *notices][: max(lines_max - len(lines) - len(events), 0)]
         lines += [_line("event" if index == 0 else "", event) for index, event in enumerate(events)]
         lines = lines[:lines_max]
@@ -339,24 +350,29 @@ class TableView:
             line.truncate(width, overflow="ellipsis")
         return lines
 
-    def _fitting(self, connections: list[tuple[bool, Text]], room: int) -> list[Text]:
-        """At most `room` lines; those that are not up are what one looks for."""
+    def _fitting(self, connections: list[tuple[bool, Text]], available_lines: int) -> list[Text]:
+        """Return as many connection lines as fit.
+
+        If some must be hidden, those that are not up come first.
+        """
         lines = [line for _, line in connections]
-        if len(lines) <= room:
+        if len(lines) <= available_lines:
             return lines
-        lines = [line for _, line in sorted(connections, key=lambda connection: connection[0])][: room - 1]
+        lines = [line for _, line in sorted(connections, key=lambda connection: connection[0])][
+            : available_lines - 1
+        ]
         hidden = f"{self._glyphs.more} {len(connections) - len(lines)} more links and uplinks"
         return [*lines, _line("", Text(hidden, style="dim"))]
 
     def _link(self, link: LinkStatus) -> Text:
         text = self._state(link.name, link.state, link.peer, link.reason)
         if link.state == "up":
-            if link.requests_per_s:  # some devices report by themselves
+            if link.requests_per_s:  # some devices send unsolicited data
                 text.append(f"  {rate(link.requests_per_s)} requests/s")
             text.append(f"  {rate(link.points_per_s)} points/s")
-        for number, what in ((link.timeouts_total, "timeouts"), (link.errors_total, "errors")):
+        for number, label in ((link.timeouts_total, "timeouts"), (link.errors_total, "errors")):
             if number:
-                text.append(f"  {number} {what}", style="yellow")
+                text.append(f"  {number} {label}", style="yellow")
         if link.warning:
             text.append(f"  {link.warning}", style="yellow")
         for device in link.devices:
@@ -371,10 +387,13 @@ class TableView:
         text.append(f"  {count(server.points)} points  {count(server.requests_total)} requests")
         if server.backlog:
             text.append(f"  backlog {count(server.backlog)}")
-        refusals = sum(server.exceptions_total.values())
-        for number, what in ((refusals, "refused requests"), (server.refused_total, "refused clients")):
+        rejected_requests = sum(server.exceptions_total.values())
+        for number, label in (
+            (rejected_requests, "rejected requests"),
+            (server.refused_total, "rejected clients"),
+        ):
             if number:
-                text.append(f"  {count(number)} {what}", style="yellow")
+                text.append(f"  {count(number)} {label}", style="yellow")
         return _line("server", text)
 
     def _bridge(self, bridge: BridgeStatus) -> Text:
@@ -398,17 +417,19 @@ class TableView:
         if uplink.state == "up":
             text.append(f"  {rate(uplink.messages_per_s)} messages/s")
             if uplink.line != "good" and uplink.line_bytes_per_s is not None:
-                text.append(f"  line {uplink.line}: {size(round(uplink.line_bytes_per_s))}/s", style="yellow")
+                text.append(
+                    f"  network link {uplink.line}: {size(round(uplink.line_bytes_per_s))}/s", style="yellow"
+                )
         if uplink.sends_less:
             text.append(f"  {uplink.sends_less}", style="yellow")
         text.append(f"  backlog {count(uplink.backlog)}", style="yellow" if uplink.state != "up" else "")
         if uplink.backlog_age_s is not None and uplink.backlog_age_s >= 1.0:
-            text.append(f" since {duration(uplink.backlog_age_s)}", style="yellow")
+            text.append(f" for {duration(uplink.backlog_age_s)}", style="yellow")
         if uplink.in_flight_limit:
             text.append(f"  in flight {uplink.in_flight}/{uplink.in_flight_limit}")
-        for number, what in ((uplink.quarantined_total, "quarantined"), (uplink.dropped_total, "dropped")):
+        for number, label in ((uplink.quarantined_total, "quarantined"), (uplink.dropped_total, "dropped")):
             if number:
-                text.append(f"  {count(number)} {what}", style="bold red")
+                text.append(f"  {count(number)} {label}", style="bold red")
         return _line("uplink", text)
 
     def _state(self, name: str, state: str, peer: str, reason: str) -> Text:
@@ -428,27 +449,27 @@ class TableView:
             text.append(f" of {size(journal.limit_bytes)}")
         text.append(f"  epoch {status.epoch}  committed {count(journal.committed_seq)}")
         if journal.damaged_total:
-            text.append(f"  {count(journal.damaged_total)} damaged records set aside", style="bold red")
+            text.append(f"  {count(journal.damaged_total)} damaged records quarantined", style="bold red")
         if journal.missing_records_total:
-            gone = count(journal.missing_records_total)
-            text.append(f"  {gone} records gone with a file", style="bold red")
+            missing = count(journal.missing_records_total)
+            text.append(f"  {missing} records lost with a missing file", style="bold red")
         if journal.reason:
             text.append(f"  {journal.reason}", style=style)
         return _line("journal", text)
 
 
 def _other_warnings(status: Status) -> list[str]:
-    """Return the warnings that the rows of links, servers and uplinks do not show already."""
-    shown = (
+    """Return the warnings that the rows of links, servers and uplinks do not already show."""
+    shown_prefixes = (
         *[f"link {link.name}{start}" for link in status.links for start in (" is down", ": device ")],
         *[f"server {server.name} is down" for server in status.servers],
         *[f"uplink {uplink.name} is down" for uplink in status.uplinks],
     )
-    return [warning for warning in status.health.warnings if not warning.startswith(shown)]
+    return [warning for warning in status.health.warnings if not warning.startswith(shown_prefixes)]
 
 
 def _held(status: Status) -> list[Text]:
-    """What people hold: the newest in words, the others as a number."""
+    """Return a line that describes the newest manual override and counts the others."""
     if not status.interventions:
         return []
     others = len(status.interventions) - 1
@@ -457,19 +478,19 @@ def _held(status: Status) -> list[Text]:
 
 
 def _feature_lines(status: Status) -> list[NoticeLine | ConnectionLine]:
-    """Return the lines of features. A feature that fails gets a line that says so."""
+    """Return the lines that features add. A feature that fails gets an error line."""
     errors: list[str] = []
     lines = collect(lambda hooks: hooks.watch_lines(status), errors.append)
     return [*lines, *(NoticeLine("feature", error, "bold red") for error in errors)]
 
 
 def _age_s(time: str, now: str) -> float:
-    """Between two times as the gateway writes them."""
+    """Return the seconds between two ISO 8601 timestamps."""
     return (datetime.datetime.fromisoformat(now) - datetime.datetime.fromisoformat(time)).total_seconds()
 
 
 def ascii_text(text: str) -> str:
-    """The same number of characters, without any that such a terminal cannot show."""
+    """Replace non-ASCII characters, keeping the length of the text."""
     return (
         text.translate({ord("…"): "~", ord("°"): " ", ord("µ"): "u"})
         .encode("ascii", "replace")
@@ -486,12 +507,12 @@ def _is_number(point: PointView, text: str) -> bool:
 
 
 def _width_before_point(text: str) -> int:
-    whole = text.partition(".")[0]
-    return len(whole) if whole.lstrip("-").isdigit() else 0
+    integer_part = text.partition(".")[0]
+    return len(integer_part) if integer_part.lstrip("-").isdigit() else 0
 
 
 def _decimals(value: float) -> int:
-    """How many decimals this value deserves: its own, at least one, but not the noise digits of a float32."""
+    """Return how many decimals to show: at least one below 1e6, but not the noise digits of a float32."""
     if abs(value) >= 1e6:
         return 0
     limit = DECIMALS_MAX if abs(value) < 10 else 2 if abs(value) < 1000 else 1
@@ -499,14 +520,17 @@ def _decimals(value: float) -> int:
     return max(len(text.partition(".")[2]), 1)
 
 
-def _most_telling(points: Sequence[PointView], places: int) -> tuple[list[PointView], list[PointView]]:
-    """What is shown and what is not: points that are not good come first, the order stays."""
-    troubled = [index for index, point in enumerate(points) if not point.quality.startswith("good")]
-    calm = [index for index, point in enumerate(points) if point.quality.startswith("good")]
-    chosen = set([*troubled, *calm][:places])
-    shown = [point for index, point in enumerate(points) if index in chosen]
+def _most_telling(points: Sequence[PointView], capacity: int) -> tuple[list[PointView], list[PointView]]:
+    """Split points into (visible, hidden), preferring points whose quality is not good.
+
+    The order is preserved.
+    """
+    not_good = [index for index, point in enumerate(points) if not point.quality.startswith("good")]
+    good = [index for index, point in enumerate(points) if point.quality.startswith("good")]
+    chosen = set([*not_good, *good][:capacity])
+    visible = [point for index, point in enumerate(points) if index in chosen]
     hidden = [point for index, point in enumerate(points) if index not in chosen]
-    return shown, hidden
+    return visible, hidden
 
 
 def _chunks(points: Sequence[PointView], size: int) -> Iterable[Sequence[PointView]]:

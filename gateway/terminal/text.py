@@ -1,4 +1,7 @@
-"""What is printed for people. Texts of devices, lists and users stay texts: none steers the terminal."""
+"""Safe text output for commands.
+
+Text from devices, lists and users cannot inject terminal control sequences.
+"""
 
 from __future__ import annotations
 
@@ -10,37 +13,42 @@ from typing import Final
 import click
 
 _CONTROLS: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
-"""Of ASCII and of Latin-1, but for tabs and ends of lines. A terminal takes what follows one of them for an
-order: a colour, a title, keys pressed."""
+"""ASCII and Latin-1 control characters, except tab and newline.
+
+They can start escape sequences that set colours or titles, or inject keystrokes.
+"""
 
 
 def plain(text: str) -> str:
-    """The text without control characters; what stood behind them is seen."""
+    """Remove control characters from the text. The rest of an escape sequence remains visible."""
     return _CONTROLS.sub("", text)
 
 
 def echo(message: object = "", *, err: bool = False, nl: bool = True) -> None:
-    """As `click.echo`, of a text that may be anybody's."""
+    """Print untrusted text like `click.echo`, with control characters removed."""
     click.echo(plain(str(message)), err=err, nl=nl)
 
 
 def write_out(text: str) -> None:
-    """What a command was asked for: as it is for a program, plain on a terminal."""
+    """Print a command's result: unchanged to a pipe or file, and without control characters to a terminal."""
     click.echo(plain(text) if sys.stdout.isatty() else text)
 
 
-def tell_done(lines: Iterable[str], refused: Collection[str]) -> None:
-    """What became of each thing that was asked for. Exits with 1 where some of it was refused."""
+def tell_done(lines: Iterable[str], rejections: Collection[str]) -> None:
+    """Print the result lines to stdout and the rejections to stderr.
+
+    Exit with 1 if there are any rejections.
+    """
     for line in lines:
         echo(line)
-    for line in refused:
+    for line in rejections:
         echo(line, err=True)
-    if refused:
+    if rejections:
         raise SystemExit(1)
 
 
 def table(rows: Sequence[tuple[str, ...]]) -> Iterator[str]:
-    """Columns as wide as they need to be; the last one is left as it is."""
+    """Yield the rows as lines with aligned columns. The last column is not padded."""
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]) - 1)]
     for row in rows:
         cells = [text.ljust(width) for text, width in zip(row, widths, strict=False)]

@@ -1,4 +1,7 @@
-"""`--url`, for commands that ask a running gateway. Apart from the connection, which is slow to import."""
+"""The `--url` option for commands that query a running gateway.
+
+It is separate from the client, which is slow to import.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,9 @@ from gateway.terminal.default_url import DEFAULT_URL
 
 
 def _found(context: click.Context, parameter: click.Parameter, value: str) -> str:
-    """What was typed; else the gateway that runs here, wherever it listens."""
+    """Return the URL that the user gave, or else the address of the locally running gateway, or else the
+    default.
+    """
     from gateway.terminal.http_client import running_here
 
     if parameter.name and context.get_parameter_source(parameter.name) is not ParameterSource.DEFAULT:
@@ -19,11 +24,12 @@ def _found(context: click.Context, parameter: click.Parameter, value: str) -> st
 
 
 def url_option(command: Command) -> Command:
-    """Adds the option."""
+    """Add the `--url` option to a command."""
     return click.option(
         "--url",
         default=DEFAULT_URL,
         show_default=True,
         callback=_found,
-        help="Address of the gateway. Without it, the one of this directory or the service is found first.",
+        help="Address of the gateway. If omitted, a gateway running in this directory or as the service is "
+        "preferred.",
     )(command)

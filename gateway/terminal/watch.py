@@ -1,4 +1,4 @@
-"""`gateway watch`: the live table of a running gateway, read from its HTTP service."""
+"""`gateway watch`: the live table of a running gateway, read from its HTTP API."""
 
 from __future__ import annotations
 
@@ -23,26 +23,26 @@ from gateway.terminal.table import Glyphs, TableView, glyphs_for
 
 LOOK_S: Final = 0.25
 PAGE_LOOK_S: Final = 1.0
-POINTS_PER_S_MAX: Final = 4000  # asked of the gateway: 10,000 points are looked at every 2.5 s
+POINTS_PER_S_MAX: Final = 4000  # limits the load on the gateway: 10,000 points are polled every 2.5 s
 PLAIN_INTERVAL_S: Final = 5.0
 PLAIN_LINES_MAX: Final = 40
 
 
 class View(Protocol):
-    """What rich can draw, and a log can take."""
+    """A view that rich can render and that can also be written as plain log lines."""
 
     def plain_lines(self, *, limit: int) -> list[str]:
-        """What is new since the last call."""
+        """Return plain lines for everything that changed since the last call."""
         ...
 
     def __rich_console__(self, console: RichConsole, options: ConsoleOptions) -> RenderResult: ...
 
 
 class Screen(Protocol):
-    """Where a view is shown."""
+    """An output on which a view is displayed."""
 
     def show(self, view: View) -> None:
-        """Draw it now."""
+        """Display the view now."""
         ...
 
 
@@ -55,7 +55,7 @@ class _LiveScreen:
 
 
 class _PlainScreen:
-    """For pipes and files: what changed, at intervals, one line each."""
+    """A screen for pipes and files, which periodically prints the changes as plain lines."""
 
     def __init__(self, console: Console) -> None:
         self._console = console
@@ -72,7 +72,7 @@ class _PlainScreen:
 
 @contextlib.contextmanager
 def open_screen(console: Console) -> Iterator[Screen]:
-    """The whole terminal for as long as the context lasts, or plain lines where there is no terminal."""
+    """Yield a full-screen display, or a screen that prints plain lines if the output is not a terminal."""
     if not console.is_terminal or console.is_dumb_terminal:
         yield _PlainScreen(console)
         return
@@ -82,7 +82,7 @@ def open_screen(console: Console) -> Iterator[Screen]:
 
 @contextlib.contextmanager
 def interrupted_by_sigterm() -> Iterator[None]:
-    """SIGTERM and SIGHUP end the block as Ctrl-C does, so that everything is cleaned up behind it."""
+    """Make SIGTERM and SIGHUP raise `KeyboardInterrupt` in the block, so that cleanup code runs."""
 
     def interrupt(_number: int, _frame: object) -> None:
         raise KeyboardInterrupt
@@ -96,7 +96,10 @@ def interrupted_by_sigterm() -> Iterator[None]:
 
 
 def refresh(view: TableView, client: GatewayClient) -> int:
-    """Read everything once into `view`; how many points there are, 0 when the gateway did not answer."""
+    """Fetch the points and status into `view`.
+
+    Return the number of points, or 0 if the gateway did not respond.
+    """
     try:
         points, status = client.points(), client.status()
     except LinkError as error:
@@ -107,7 +110,7 @@ def refresh(view: TableView, client: GatewayClient) -> int:
 
 
 def refresh_page(view: PageView, client: GatewayClient, read: PageReader) -> None:
-    """Read a page once into `view`."""
+    """Fetch a page once into `view`."""
     try:
         view.update(read(client, client.status()))
     except LinkError as error:
@@ -121,9 +124,10 @@ def watch(
     console: Console | None = None,
     for_s: float | None = None,
 ) -> int:
-    """Show the gateway at `url` until Ctrl-C, SIGTERM, or for `for_s` seconds. Returns the exit code.
+    """Show the gateway at `url` until Ctrl-C, SIGTERM, or for `for_s` seconds. Return the exit code.
 
-    Raises `LinkError` with what to do when nothing listens there, `NotAGateway` when something else does.
+    Raises `LinkError` with a hint if nothing is listening there, and `NotAGateway` if the server is not a
+    gateway.
     """
     console = console or Console()
     client = GatewayClient(url)
@@ -131,18 +135,19 @@ def watch(
         client.status()
     except LinkError as error:
         raise LinkError(
-            f"no gateway answers: {error}. `gateway run DIR` starts one, listening where `http:` in its "
-            "configuration says; `gateway watch --url http://HOST:PORT` looks there"
+            f"no gateway is responding: {error}. Start one with `gateway run DIR`; it listens at the `http:` "
+            "address of its configuration. To watch another address, use `gateway watch --url "
+            "http://HOST:PORT`"
         ) from error
     except NotAGateway:
         client.close()
         raise
-    view, look = _view_of(page, client, glyphs_for(console))
+    view, poll = _view_of(page, client, glyphs_for(console))
     ends_ns = None if for_s is None else time.monotonic_ns() + int(for_s * 1e9)
     try:
         with interrupted_by_sigterm(), open_screen(console) as screen:
             while ends_ns is None or time.monotonic_ns() < ends_ns:
-                pause_s = look()
+                pause_s = poll()
                 screen.show(view)
                 time.sleep(pause_s)
     except KeyboardInterrupt:
@@ -153,15 +158,17 @@ def watch(
 
 
 def _view_of(page: str, client: GatewayClient, glyphs: Glyphs) -> tuple[View, Callable[[], float]]:
-    """And what fills it anew, and says when to do so again."""
+    """Return the view for a page, and a function that refreshes it and returns the delay until the next
+    refresh.
+    """
     if page != "tags":
         view = PageView(glyphs=glyphs)
         read: PageReader = (lambda _, status: links_page(status)) if page == "links" else watch_pages()[page]
 
-        def look_at_page() -> float:
+        def poll_page() -> float:
             refresh_page(view, client, read)
             return PAGE_LOOK_S
 
-        return view, look_at_page
+        return view, poll_page
     table = TableView(glyphs=glyphs)
     return table, lambda: max(LOOK_S, refresh(table, client) / POINTS_PER_S_MAX)

@@ -1,4 +1,4 @@
-"""The gateway's side of the console: sessions, roles, and the routes below `/api/v1`.
+"""The gateway's side of the console: sessions, roles, and the routes under `/api/v1`.
 
 Start with `service`; `resources` lists the routes.
 """

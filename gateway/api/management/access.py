@@ -1,4 +1,4 @@
-"""Who is behind a request: a session, a token, or somebody whom a trusted proxy names."""
+"""Authenticates requests by session, by token, or by a user name from a trusted proxy."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ _log = logging.getLogger("gateway.management")
 
 
 class Access:
-    """Users, sessions and tokens, with the routes to change them."""
+    """Manages users, sessions and tokens, and provides the routes that change them."""
 
     def __init__(self, state: Path, *, clock: Clock, filesystem: FileSystem) -> None:
         self._state: Final = state
         self._clock: Final = clock
-        self._worker: Final = Worker("access")  # for files; passwords have a thread of their own
+        self._worker: Final = Worker("access")  # for file I/O; password hashing has its own thread
         self._audit: Final = AccessAudit(filesystem, state / "audit")
         self.log: Final = AccessLog(self._audit, clock=clock, worker=self._worker)
         self._accounts: Final = Accounts(UserStore(state), worker=self._worker, log=self.log)
@@ -61,7 +61,7 @@ class Access:
         )
 
     def routes(self) -> tuple[Route, ...]:
-        """Of who may come in."""
+        """Return the routes for login, users, sessions and tokens."""
         log, clock = self.log, self._clock
         return (
             *self._logins.routes(),
@@ -72,12 +72,15 @@ class Access:
         )
 
     def use(self, section: ConsoleSection) -> None:
-        """What the configuration says, from now on."""
+        """Apply the session timeouts and OpenID settings of the `console` section."""
         self._sessions.lock_ns, self._sessions.longest_ns = section.lock_ns, section.session_ns
         self._openid.use(section.openid)
 
     async def caller(self, credential: str, peer: str) -> Caller:
-        """Who is behind a request. Raises `Refused` where that cannot be told."""
+        """Return the caller that a session or token credential identifies, or an anonymous one.
+
+        Raises `Refused` if the account data cannot be read, or after too many invalid tokens.
+        """
         await self._load()
         if not credential:
             return Caller(peer=peer)
@@ -87,8 +90,10 @@ class Access:
         if session is None:
             return Caller(peer=peer)
         account = (await self._accounts.now()).get(session.user)
-        is_over = session.is_locked and account is not None and account.is_external  # he has no password here
-        if account is None or account.key != session.key or is_over:  # removed, or with a new password
+        # external users have no password to unlock with
+        is_expired = session.is_locked and account is not None and account.is_external
+        # the user was removed or has a new password
+        if account is None or account.key != session.key or is_expired:
             self._sessions.end(session.id)
             self._save_sessions()
             return Caller(peer=peer)
@@ -105,7 +110,7 @@ class Access:
         )
 
     async def user(self, name: str, peer: str) -> Caller:
-        """Somebody whom a trusted proxy names."""
+        """Return the caller for a user name that a trusted proxy supplies."""
         await self._load()
         account = (await self._accounts.now()).get(plain_name(name))
         if account is None:
@@ -119,7 +124,7 @@ class Access:
         )
 
     def close(self) -> None:
-        """Nobody comes in any more. Blocks."""
+        """Stop accepting logins and save the sessions and token usage. Blocks."""
         self._logins.close()
         self._openid.close()
         self._worker.close()
@@ -129,12 +134,12 @@ class Access:
         self._audit.close()
 
     async def _program(self, credential: str, peer: str) -> Caller:
-        found = self._tokens.find(credential)
-        role = None if found is None else await self._role_of(found[1])
-        if found is None or role is None:
+        match = self._tokens.find(credential)
+        role = None if match is None else await self._role_of(match[1])
+        if match is None or role is None:
             await self._refuse_token(peer)
             return Caller(peer=peer)
-        name, token = found
+        name, token = match
         self._tokens.use(token, peer)
         if self._tokens.is_unsaved_long:
             await self._worker.run(self._save_uses)
@@ -150,7 +155,9 @@ class Access:
         )
 
     async def _role_of(self, token: Token) -> Role | None:
-        """Limit a token to its owner's present role, which an OpenID provider can also lower."""
+        """Return a token's role, limited to its owner's current role, which an OpenID provider can also
+        lower.
+        """
         role = Role.of(token.role)
         if token.owner is None and role is Role.VIEWER:
             return role
@@ -166,25 +173,27 @@ class Access:
             revoked = await self._worker.run(lambda: self._tokens.revoke(user, role))
         except StorageError as error:
             raise Refused(
-                503, f"{user} is changed, but the user's tokens are not revoked: {error}"
+                503, f"{user} was changed, but revoking the user's tokens failed: {error}"
             ) from error
         for name in revoked:
             await self.log.note(caller.issuer, caller.peer, "remove-token", whom=name)
         for warning in await revoke_feature_tokens(self._state, user, role, revoked, by=caller.issuer):
-            _log.warning("enrolment tokens are not revoked", extra={"reason": warning})
+            _log.warning("cannot revoke enrolment tokens", extra={"reason": warning})
             await self.log.note(caller.issuer, caller.peer, "remove-token", whom=user, why_not=warning)
 
     async def _refuse_token(self, peer: str) -> None:
-        """One that is right is never held up by those that are wrong."""
+        """Audit and rate-limit an invalid token. Valid tokens are never delayed by invalid ones."""
         source = Source(peer=peer, account="token", device=f"token {network_of(peer)}")
         if wait_s := self._logins.attempts.begin(source, self._clock.monotonic_ns()):
             await self.log.note_wait("token", peer, "use-token", wait_s)
             headers = (("Retry-After", str(wait_s)),)
-            raise Refused(429, f"too many wrong tokens: wait {wait_s} s, then try again", headers=headers)
-        await self.log.note("token", peer, "use-token", why_not="there is no such token, or it has ended")
+            raise Refused(429, f"too many invalid tokens: retry in {wait_s} s", headers=headers)
+        await self.log.note("token", peer, "use-token", why_not="the token is unknown or has expired")
 
     async def _load(self) -> None:
-        """Load with the first request, and the tokens again after `gateway user` has changed them."""
+        """Load the sessions and tokens on the first request, and reload the tokens after `gateway user` has
+        changed them.
+        """
 
         def load() -> None:
             if not self._is_loaded:
@@ -212,4 +221,4 @@ class Access:
         try:
             self._tokens.save()
         except StorageError as error:
-            _log.warning("when tokens were used last is not written down", extra={"fault": str(error)})
+            _log.warning("cannot save the last-used times of tokens", extra={"fault": str(error)})

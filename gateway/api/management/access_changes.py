@@ -1,4 +1,4 @@
-"""Refuses configuration changes by their content: only administrators decide who may log in."""
+"""Authorises configuration changes by their content: only administrators may change who can log in."""
 
 from __future__ import annotations
 
@@ -25,12 +25,14 @@ class AccessChanges:
         self._state: Final = state
 
     def check_reading(self, caller: Caller, changes: Mapping[str, bytes | None]) -> None:
-        """Refuse to validate a proposal that reaches protected files: its errors could quote them."""
+        """Reject validation of a proposal that references protected files, because its errors could quote
+        them.
+        """
         if caller.role is not Role.ADMINISTRATOR and (after := self._read(changes)).exposures:
             _refuse_exposures(self._read({}), after)
 
     def check_writing(self, caller: Caller, changes: Mapping[str, bytes | None]) -> None:
-        """Refuse a change of access settings, or of the files that they name, to a non-administrator."""
+        """Reject a non-administrator's change to the access settings or to the files that they name."""
         if caller.role is Role.ADMINISTRATOR:
             return
         before, after = self._read({}), self._read(changes)
@@ -38,7 +40,7 @@ class AccessChanges:
         keys = _differences(before.values, after.values) | _differences(before.files, after.files)
         keys |= {key for key, paths in after.files.items() if written.intersection(paths)}
         if keys:
-            reason = "these settings, and the files and secrets that they name, decide who may log in"
+            reason = "these settings, and the files and secrets that they name, control who may log in"
             raise _forbidden(keys, reason)
         _refuse_exposures(before, after)
 
@@ -55,7 +57,7 @@ def _differences(before: Mapping[Key, object], after: Mapping[Key, object]) -> s
 
 def _refuse_exposures(before: AccessSettings, after: AccessSettings) -> None:
     if keys := _differences(before.exposures, after.exposures) & after.exposures.keys():
-        raise _forbidden(keys, "this reaches files that decide who may log in")
+        raise _forbidden(keys, "this gives access to files that control who may log in")
 
 
 def _names(keys: Iterable[Key]) -> str:

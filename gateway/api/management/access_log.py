@@ -1,4 +1,4 @@
-"""Writes down who comes in and what changes of users, tokens and sessions."""
+"""Audits logins and changes to users, tokens and sessions."""
 
 from __future__ import annotations
 
@@ -14,47 +14,53 @@ from gateway.pipeline.translate.payload import rfc3339
 
 _log = logging.getLogger("gateway.management")
 
-WAITING_MAX: Final = 1000  # addresses whose skipped attempts are counted
+WAITING_MAX: Final = 1000  # maximum addresses whose rate-limited attempts are counted
 
 
 class AccessLog:
-    """The audit, as requests use it."""
+    """Asynchronous access to the access audit log, for request handlers."""
 
     def __init__(self, audit: AccessAudit, *, clock: Clock, worker: Worker) -> None:
         self._audit: Final = audit
         self._clock: Final = clock
         self._worker: Final = worker
-        self._skipped: Final[dict[str, int]] = {}  # by address, while it has to wait
-        self.fault = ""  # why nothing can be written now
+        self._skipped: Final[dict[str, int]] = {}  # address → attempts not audited while it is rate-limited
+        self.fault = ""  # the current write error, if any
 
-    async def change(self, caller: Caller, did: str, whom: str = "") -> None:
-        """Before it is done. What cannot be written down is refused."""
-        if not await self._write(caller.issuer, caller.peer, did, whom):
-            reason = f"{self.fault}; what cannot be audited is not done"
+    async def change(self, caller: Caller, action: str, target: str = "") -> None:
+        """Audit a change before it is made.
+
+        Raises `Refused` with status 503 if the record cannot be written.
+        """
+        if not await self._write(caller.issuer, caller.peer, action, target):
+            reason = f"{self.fault}; actions that cannot be audited are not performed"
             raise Refused(503, reason, headers=(("Retry-After", "10"),))
 
-    async def note(self, by: str, peer: str, did: str, *, whom: str = "", why_not: str = "") -> None:
-        """What goes on all the same: people must come in to mend a full disk."""
-        await self._write(by, peer, did, whom, why_not)
+    async def note(self, by: str, peer: str, action: str, *, whom: str = "", why_not: str = "") -> None:
+        """Audit an event, ignoring write errors: users must be able to log in to fix a full disk."""
+        await self._write(by, peer, action, whom, why_not)
 
-    async def note_wait(self, by: str, peer: str, did: str, wait_s: int) -> None:
-        """An attempt that came too soon. The first one has a line, the next line says how many followed."""
+    async def note_wait(self, by: str, peer: str, action: str, wait_s: int) -> None:
+        """Audit a rate-limited attempt.
+
+        Only the first gets a record; the next record counts those that followed.
+        """
         if peer in self._skipped:
             self._skipped[peer] += 1
             return
-        await self._write(by, peer, did, why_not=f"too many wrong ones: has to wait {wait_s} s")
+        await self._write(by, peer, action, why_not=f"too many failed attempts: blocked for {wait_s} s")
         if len(self._skipped) >= WAITING_MAX:
             del self._skipped[next(iter(self._skipped))]
         self._skipped[peer] = 0
 
-    async def _write(self, by: str, peer: str, did: str, whom: str = "", why_not: str = "") -> bool:
+    async def _write(self, by: str, peer: str, action: str, target: str = "", why_not: str = "") -> bool:
         now_ns = self._clock.wall_ns()
         line = AccessLine(
             time=rfc3339(now_ns) or str(now_ns),
             by=by[:200],
             peer=peer,
-            did=did,
-            whom=whom[:200],
+            did=action,
+            whom=target[:200],
             why_not=why_not,
             skipped=self._skipped.pop(peer, 0),
         )
@@ -62,7 +68,7 @@ class AccessLog:
             await self._worker.run(lambda: self._audit.write(line))
         except StorageError as error:
             if not self.fault:
-                _log.error("who comes in cannot be written to the audit", extra={"fault": str(error)})
+                _log.error("cannot write to the access audit log", extra={"fault": str(error)})
             self.fault = str(error)
             return False
         self.fault = ""

@@ -1,4 +1,5 @@
-"""The settings that decide who may log in and with which rights, and the other keys that reach their files.
+"""Extracts the settings that control who may log in and with which rights, and the other keys that reference
+their files.
 
 They are read from the parsed files with all includes, so they are known even if a secret is missing.
 """
@@ -32,7 +33,7 @@ _SETTINGS: Final = (
     ("http", "commands"),
     *(("console", key) for key in ("tls", "lock", "session")),
 )
-_SERVER_KEYS: Final = frozenset(  # of server links, and of document sources that listen
+_SERVER_KEYS: Final = frozenset(  # keys of server links, and of document sources that listen
     {"ca", "roles", "anonymous", "certificates", "security", "authority"}
     | {"issuer", "issuer_ca", "keys_file", "audience", "write"}
 )
@@ -44,8 +45,8 @@ class AccessSettings(msgspec.Struct, frozen=True, kw_only=True):
     """The access settings of one configuration."""
 
     values: dict[Key, object]
-    files: dict[Key, tuple[Path, ...]]  # that these settings name, with links resolved
-    exposures: dict[Key, object]  # other keys that reach protected files, with the settings around them
+    files: dict[Key, tuple[Path, ...]]  # files that these settings name, with symbolic links resolved
+    exposures: dict[Key, object]  # other keys that reference protected files, with their sibling settings
 
 
 class _Reference(msgspec.Struct, frozen=True):
@@ -55,7 +56,9 @@ class _Reference(msgspec.Struct, frozen=True):
 
 
 class _Includes(Sources):
-    """Also records the directories that include patterns search, even if nothing matches yet."""
+    """A `Sources` that also records the directories that include patterns search, even if nothing matches
+    yet.
+    """
 
     def __init__(self, instead: MappingOf[Path, bytes | None]) -> None:
         super().__init__(None, instead)
@@ -70,14 +73,17 @@ class _Includes(Sources):
 
 
 def real_path(path: Path) -> Path:
-    """Resolve links. Unlike `Path.resolve`, this does not raise for a loop."""
+    """Resolve symbolic links. Unlike `Path.resolve`, this does not raise for a loop."""
     return Path(os.path.realpath(path))
 
 
 def read_access_settings(
     main: Path, instead: MappingOf[Path, bytes | None], *, state: Path, kinds: Kinds
 ) -> AccessSettings:
-    """Read the configuration in the file `main`, with the files `instead` as for `Sources`. Blocks."""
+    """Read the access settings from the main file `main`, with the overrides `instead` as for `Sources`.
+
+    Blocks.
+    """
     sources, state = _Includes(instead), real_path(state)
     try:
         root = read_files(main, Collector(), sources=sources)
@@ -100,13 +106,15 @@ def read_access_settings(
     secrets = {path: key[-1] for key, paths in files.items() if is_secret.get(key[-1]) for path in paths}
     included = [real_path(path) for path in sources.digests]
     guarded = {state, *included, *sources.directories, *(path for paths in files.values() for path in paths)}
-    home = real_path(main.parent)
+    config_dir = real_path(main.parent)
 
     def is_exposed(reference: _Reference) -> bool:
         path, name = reference.path, reference.key[-1]
         if name in _DIRECTORY_KEYS:
-            is_searched = any(path.is_relative_to(place) for place in sources.directories - {home})
-            holds_guarded = any(place.is_relative_to(path) for place in guarded)
+            is_searched = any(
+                path.is_relative_to(directory) for directory in sources.directories - {config_dir}
+            )
+            holds_guarded = any(guarded_path.is_relative_to(path) for guarded_path in guarded)
             return is_searched or holds_guarded or _is_state_secret(path, state)
         if path in secrets:
             return not name == secrets[path] == _PRIVATE_KEY
@@ -114,7 +122,7 @@ def read_access_settings(
 
     exposures: dict[Key, object] = {ref.key: plain(ref.parent) for ref in others if is_exposed(ref)}
     for path in (*included, *sources.directories):
-        is_in_state = path.is_relative_to(state) and not home.is_relative_to(state)
+        is_in_state = path.is_relative_to(state) and not config_dir.is_relative_to(state)
         if path in secrets or is_in_state or _is_state_secret(path, state):
             exposures["include", path.name] = path
     return AccessSettings(values=values, files=files, exposures=exposures)
@@ -126,11 +134,11 @@ def _is_state_secret(path: Path, state: Path) -> bool:
     return secret_file(path.relative_to(state).as_posix(), declared_secrets({})) is not None
 
 
-def _resolve(scalar: Scalar, home: Path, state: Path) -> Path:
+def _resolve(scalar: Scalar, config_dir: Path, state: Path) -> Path:
     name = credential_name(str(scalar.value))
     if not name:
         return real_path(Path(scalar.place.file).parent / str(scalar.value))
-    path = credential_path(name, home.absolute())
+    path = credential_path(name, config_dir.absolute())
     return real_path(path if os.access(path, os.F_OK) else state / FOLDER / name)
 
 
@@ -144,7 +152,8 @@ def _find(root: Mapping, key: Key) -> Node | None:
 def _settings_of_features() -> Iterator[Key]:
     for feature in features().usable:
         yield from (tuple(key.split(".")) for key in feature.declared.access_settings)
-    yield from ((section,) for section in features().unusable_sections)  # any of its keys may be one
+    # any key of an unusable section may be an access setting
+    yield from ((section,) for section in features().unusable_sections)
 
 
 def _settings(root: Mapping) -> Iterator[tuple[Key, Node]]:

@@ -1,4 +1,4 @@
-"""Users as they are now, and changes of them: written down first, then made."""
+"""The current user accounts, and audited changes to them."""
 
 from __future__ import annotations
 
@@ -16,17 +16,20 @@ T = TypeVar("T")
 
 
 class Accounts:
-    """What the store says, read again when its file is another one: also `gateway user` changes it."""
+    """A cache of the user store that reloads when its file changes, since `gateway user` also writes it."""
 
     def __init__(self, store: UserStore, *, worker: Worker, log: AccessLog) -> None:
         self.store: Final = store
         self._worker: Final = worker
         self._log: Final = log
         self._found: Mapping[str, Account] = {}
-        self._stamp: tuple[int, int, int] | None = None  # of the file that was read
+        self._stamp: tuple[int, int, int] | None = None  # inode, mtime and size of the file that was read
 
     async def now(self) -> Mapping[str, Account]:
-        """By name. Raises `Refused` where the file cannot be used: nobody is let in by mistake."""
+        """Return the current accounts by name.
+
+        Raises `Refused` if the file is unusable, so that no login succeeds by mistake.
+        """
         stamp = _stamp(self.store.path)
         if stamp != self._stamp or stamp is None:
             self._found = await self._run(self.store.accounts)
@@ -34,17 +37,17 @@ class Accounts:
         return self._found
 
     async def has_administrator(self) -> bool:
-        """One who can log in."""
+        """Return whether there is an administrator who can log in with a password."""
         accounts = (await self.now()).values()
-        return any(one.role is Role.ADMINISTRATOR and one.has_password for one in accounts)
+        return any(account.role is Role.ADMINISTRATOR and account.has_password for account in accounts)
 
-    async def change(self, caller: Caller, did: str, whom: str, work: Callable[[], T]) -> T:
-        """`work()` on the thread. Holds at once."""
-        await self._log.change(caller, did, whom)
+    async def change(self, caller: Caller, action: str, target: str, work: Callable[[], T]) -> T:
+        """Audit a change, then run `work()` in the worker thread. The change takes effect immediately."""
+        await self._log.change(caller, action, target)
         try:
             return await self._run(work)
-        except Refused as refused:
-            await self._log.note(caller.issuer, caller.peer, did, whom=whom, why_not=str(refused))
+        except Refused as error:
+            await self._log.note(caller.issuer, caller.peer, action, whom=target, why_not=str(error))
             raise
 
     async def _run(self, work: Callable[[], T]) -> T:
@@ -55,15 +58,18 @@ class Accounts:
 
 
 def _stamp(path: Path) -> tuple[int, int, int] | None:
-    """What is another with each change. It is in memory: no disk is asked."""
+    """Return a file's inode, mtime and size, which differ after each change.
+
+    The kernel caches them, so this does no disk I/O.
+    """
     try:
-        found = path.stat()
+        status = path.stat()
     except OSError:
         return None
-    return found.st_ino, found.st_mtime_ns, found.st_size
+    return status.st_ino, status.st_mtime_ns, status.st_size
 
 
 def refused_for(error: UsersError) -> Refused:
-    """As people and programs are told."""
+    """Convert a user store error to an API error with the matching HTTP status."""
     codes = {UnfitText: 400, UnknownUser: 404, Conflict: 409}
     return Refused(codes.get(type(error), 503), str(error))

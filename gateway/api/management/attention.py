@@ -1,4 +1,7 @@
-"""Values are wanted while somebody looks, and some minutes longer: else they cost the gateway nothing."""
+"""Subscribes to live values while a user is viewing them and for a few minutes longer.
+
+Otherwise they cost the gateway nothing.
+"""
 
 from __future__ import annotations
 
@@ -10,20 +13,21 @@ from gateway.aio.waiting import wait_at_most
 from gateway.api.management.gateway_link import GatewayLink
 from gateway.api.management.tag_image import TagImage
 
-REST_S: Final = 300.0  # after the last page was closed: the small lines of lists go on that long
-FIRST_S: Final = 5.0  # for the first values to come
+# time after the last page is closed; the sparklines in lists keep updating for this long
+REST_S: Final = 300.0
+FIRST_S: Final = 5.0  # timeout for the first values
 
 
 def _now_s() -> float:
-    """Running time."""
+    """Return the event loop's monotonic time in seconds."""
     return asyncio.get_running_loop().time()
 
 
 class ChangeSubscription:
-    """Has the gateway begin and end to tell what changes."""
+    """Starts and stops the gateway's stream of value changes on demand."""
 
     def __init__(self, gateway: GatewayLink, image: TagImage, *, tabs: Callable[[], int]) -> None:
-        """`tabs()`: how many pages show live values now."""
+        """`tabs()` returns the number of pages that currently show live values."""
         self._gateway: Final = gateway
         self._image: Final = image
         self._tabs: Final = tabs
@@ -31,7 +35,10 @@ class ChangeSubscription:
         self._came = asyncio.Event()
 
     async def look(self) -> None:
-        """Somebody wants to see values. Returns when there are newest ones, or none to be had."""
+        """Subscribe because a client wants values.
+
+        Return when live values have arrived, or are unavailable.
+        """
         self._looked_s = _now_s()
         self._gateway.follow(is_wanted=True)
         if not self._image.is_live and self._gateway.is_up:
@@ -39,7 +46,7 @@ class ChangeSubscription:
             await wait_at_most(FIRST_S, self._came)
 
     def came(self) -> None:
-        """Values did. Ends it where nobody has looked for a while."""
+        """Record that values have arrived, and unsubscribe if no client has viewed them for a while."""
         self._came.set()
         if self._tabs():
             self._looked_s = _now_s()

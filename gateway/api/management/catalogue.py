@@ -1,4 +1,4 @@
-"""All tags as the console needs to know them: once for each configuration, not with every value."""
+"""Builds the tag catalogue for the console. It is sent once per configuration, not with every value."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DECIMALS_MAX: Final = 6
 def catalogue(
     number: int, site: Site, layouts: Iterable[Layout], writables: Mapping[str, Writable]
 ) -> Catalogue:
-    """Some work where there are many tags: for a thread."""
+    """Build the catalogue of all tags. This is slow with many tags, so call it in a worker thread."""
     return Catalogue(
         number=number,
         gateway=site.name,
@@ -58,7 +58,9 @@ def _tag(point: Point, writables: Mapping[str, Writable]) -> TagInfo:
 
 
 def decimals_of(point: Point) -> int | None:
-    """As many as say what a report says; None where every change is reported."""
+    """Return the number of decimals that matches the point's deadband, or None if it has none or is not a
+    float.
+    """
     if point.type is not ValueType.FLOAT:
         return None
     deadband = point.deadband
@@ -70,14 +72,14 @@ def decimals_of(point: Point) -> int | None:
 
 
 def _most(*limits: float | None) -> float | None:
-    return max((one for one in limits if one is not None), default=None)
+    return max((limit for limit in limits if limit is not None), default=None)
 
 
 def _least(*limits: float | None) -> float | None:
-    return min((one for one in limits if one is not None), default=None)
+    return min((limit for limit in limits if limit is not None), default=None)
 
 
 def machine_zone() -> str:
-    """Its name, as browsers know it."""
+    """Return the name of the machine's time zone in the form that browsers use, or UTC."""
     parts = Path("/etc/localtime").resolve().parts
     return "/".join(parts[parts.index("zoneinfo") + 1 :]) if "zoneinfo" in parts else "UTC"

@@ -1,4 +1,7 @@
-"""Whether somebody may replace the console's certificate. The console has its key, and replaces it itself."""
+"""Authorises and audits replacing the console's certificate.
+
+The console holds the key and does the replacement itself.
+"""
 
 from __future__ import annotations
 
@@ -9,14 +12,14 @@ from gateway.core.role import Role
 
 
 def certificate_routes(log: AccessLog) -> tuple[Route, ...]:
-    """For consoles. `log`: the audit."""
+    """Return the certificate routes that consoles call. `log` is the audit log."""
 
     async def replace(request: Request) -> Answer:
-        await log.change(request.caller, "replace-certificate", "by the site's own")
+        await log.change(request.caller, "replace-certificate", "with the site's own")
         return Answer(204, b"")
 
-    async def go_back(request: Request) -> Answer:
-        await log.change(request.caller, "replace-certificate", "by a self-made one")
+    async def revert(request: Request) -> Answer:
+        await log.change(request.caller, "replace-certificate", "with a generated one")
         return Answer(204, b"")
 
     return (
@@ -31,7 +34,7 @@ def certificate_routes(log: AccessLog) -> tuple[Route, ...]:
             method="DELETE",
             path="/certificate",
             role=Role.ADMINISTRATOR,
-            handle=go_back,
-            summary="Go back to the certificate that the console makes for itself.",
+            handle=revert,
+            summary="Switch back to the certificate that the console generates.",
         ),
     )

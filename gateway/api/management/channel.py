@@ -1,4 +1,4 @@
-"""One console at the gateway's socket: its requests, and what changes of the tags."""
+"""One console's connection to the gateway's socket, which carries its requests and the tag changes."""
 
 from __future__ import annotations
 
@@ -31,49 +31,52 @@ from gateway.core.tasks import Launch
 
 _log = logging.getLogger("gateway.management")
 
-REQUESTS_MAX: Final = 64  # of one console at a time
-ASK_BYTES_MAX: Final = 20 << 20  # a configuration of 10 MB, and room for larger archives in pieces
-UNSENT_BYTES_MAX: Final = 1 << 20  # what a console has not taken: it is told less often then
+REQUESTS_MAX: Final = 64  # concurrent requests per console
+ASK_BYTES_MAX: Final = 20 << 20  # enough for a configuration of 10 MB; larger archives are sent in chunks
+# limit of unsent data for a console; above it, the console gets updates less often
+UNSENT_BYTES_MAX: Final = 1 << 20
 
 
 class Management(Protocol):
-    """Who answers."""
+    """The service that handles the messages of a channel."""
 
-    async def answer(self, ask: Ask) -> Answer:
-        """What one request gets."""
+    async def answer(self, request: Ask) -> Answer:
+        """Handle one request and return the response."""
         ...
 
     def follow(self, channel: Channel, *, is_wanted: bool) -> None:
-        """Whether it wants to be told what changes."""
+        """Subscribe the channel to tag changes, or unsubscribe it."""
         ...
 
     def heard(self, channel: Channel, state: ConsoleState) -> None:
-        """How it is."""
+        """Record the state that a console has reported."""
         ...
 
     def heard_storage(self, channel: Channel, state: StorageState) -> None:
-        """It is the storage platform, and how that is."""
+        """Record the state that the storage platform has reported, which also identifies the channel as the
+        platform's.
+        """
         ...
 
-    def noted(self, note: AccessNote) -> None:
-        """What the storage platform has for the audit."""
+    def noted(self, entry: AccessNote) -> None:
+        """Write an audit entry that the storage platform has sent."""
         ...
 
     def left(self, channel: Channel) -> None:
-        """It has gone."""
+        """Handle the disconnection of a channel."""
         ...
 
 
 class ProgramRole(enum.Flag):
-    """For whom a program at the socket may ask."""
+    """The kinds of callers on whose behalf a program on the socket may send requests."""
 
-    PEOPLE = enum.auto()  # who prove themselves to the gateway
-    APPLICATIONS = enum.auto()  # whom it has judged itself
+    PEOPLE = enum.auto()  # users, whom the gateway authenticates
+    APPLICATIONS = enum.auto()  # applications, which the program has authorised itself
     BOTH = PEOPLE | APPLICATIONS
 
 
 class Channel(asyncio.Protocol):
-    """A connection of a console, or of the storage platform."""
+    """A connection from a console or from the storage platform."""
 
     def __init__(
         self,
@@ -86,7 +89,7 @@ class Channel(asyncio.Protocol):
         settings: Settings,
         peer_log: PeerLog,
     ) -> None:
-        """`admits(transport)`: why the user at the other end may not come; empty for one who may."""
+        """`admits(transport)` returns why the peer's user may not connect, or an empty string if it may."""
         self._find_speaker: Final = speaks_for
         self._speaks_for = ProgramRole.PEOPLE
         self._management: Final = management
@@ -97,14 +100,14 @@ class Channel(asyncio.Protocol):
         self._reader: Final = FrameReader(frame_bytes_max=ASK_BYTES_MAX)
         self._transport: asyncio.Transport | None = None
         self._tasks: Final[dict[int, asyncio.Task[Any]]] = {}
-        self._asked: Final[dict[int, asyncio.Future[Reply]]] = {}  # what the other side is to answer
+        self._asked: Final[dict[int, asyncio.Future[Reply]]] = {}  # requests that await the peer's response
         self._number = 0
-        self.catalogue = 0  # of which it was told
+        self.catalogue = 0  # number of the catalogue last sent to the peer
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        if objection := self._admits(transport):
-            if self._peer_log.is_due("", objection, time.monotonic_ns()):
-                _log.warning("a console is refused", extra={"reason": objection})
+        if reason := self._admits(transport):
+            if self._peer_log.is_due("", reason, time.monotonic_ns()):
+                _log.warning("console connection rejected", extra={"reason": reason})
             transport.close()
             return
         self._speaks_for = self._find_speaker(transport)
@@ -120,7 +123,7 @@ class Channel(asyncio.Protocol):
                 self._take(message)
         except RemoteProtocolError as error:
             if self._peer_log.is_due("", "protocol error", time.monotonic_ns()):
-                _log.warning("a console is disconnected", extra={"reason": str(error)})
+                _log.warning("console disconnected", extra={"reason": str(error)})
             self.close()
 
     def connection_lost(self, _exc: Exception | None) -> None:
@@ -129,22 +132,22 @@ class Channel(asyncio.Protocol):
             task.cancel()
         for future in self._asked.values():
             if not future.done():
-                future.set_exception(LinkError("it has gone"))
+                future.set_exception(LinkError("the connection was closed"))
         self._management.left(self)
 
     @property
     def takes_more(self) -> bool:
-        """Whether it reads what it is sent."""
+        """Whether the peer is keeping up with the data sent to it."""
         transport = self._transport
         return transport is not None and transport.get_write_buffer_size() < UNSENT_BYTES_MAX
 
     def send(self, message: Message) -> None:
-        """Nothing happens where it has gone."""
+        """Send a message. Does nothing if the connection is closed."""
         if self._transport is not None:
             self._transport.write(frame_of(message))
 
     async def ask(self, method: str, path: str, *, body: bytes, by: str, within_s: float) -> Reply:
-        """What the storage platform answers. Raises `LinkError`."""
+        """Send a request to the storage platform and return its response. Raises `LinkError`."""
         self._number += 1
         number = self._number
         future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
@@ -154,12 +157,12 @@ class Channel(asyncio.Protocol):
             async with asyncio.timeout(within_s):
                 return await future
         except TimeoutError:
-            raise LinkError(f"no answer within {within_s:g} s") from None
+            raise LinkError(f"no response within {within_s:g} s") from None
         finally:
             del self._asked[number]
 
     def close(self) -> None:
-        """After what is written has gone out."""
+        """Close the connection after flushing written data."""
         if self._transport is not None:
             self._transport.close()
 
@@ -168,9 +171,15 @@ class Channel(asyncio.Protocol):
             if (
                 ProgramRole.APPLICATIONS if message.application else ProgramRole.PEOPLE
             ) not in self._speaks_for:
-                raise RemoteProtocolError("found a request for somebody whom this program may not speak for")
+                raise RemoteProtocolError(
+                    "found a request on behalf of a caller that this program may not represent"
+                )
             if len(self._tasks) >= REQUESTS_MAX:
-                busy = Refused(503, f"{REQUESTS_MAX} requests are under way", headers=(("Retry-After", "1"),))
+                busy = Refused(
+                    503,
+                    f"too many requests in progress (limit {REQUESTS_MAX})",
+                    headers=(("Retry-After", "1"),),
+                )
                 self._reply(message.number, busy.answer())
             else:
                 self._launch("management request", self._answer(message))
@@ -192,28 +201,28 @@ class Channel(asyncio.Protocol):
         else:
             raise RemoteProtocolError(f"found {type(message).__name__}, which only a gateway sends")
 
-    async def _answer(self, ask: Ask) -> None:
+    async def _answer(self, request: Ask) -> None:
         task = asyncio.current_task()
         assert task is not None
-        self._tasks[ask.number] = task
+        self._tasks[request.number] = task
         try:
-            self._reply(ask.number, await self._management.answer(ask))
+            self._reply(request.number, await self._management.answer(request))
         finally:
-            del self._tasks[ask.number]
+            del self._tasks[request.number]
 
-    def _reply(self, number: int, answer: Answer) -> None:
-        self.send(Reply(number, answer.code, answer.body, answer.content_type, answer.headers))
+    def _reply(self, number: int, response: Answer) -> None:
+        self.send(Reply(number, response.code, response.body, response.content_type, response.headers))
 
 
-def request_of(ask: Ask, **more: Any) -> Request:
-    """As handlers want it."""
+def request_of(request: Ask, **more: Any) -> Request:
+    """Convert a request message into the `Request` that handlers take."""
     return Request(
-        method=ask.method,
-        path=ask.path,
-        query=ask.query,
-        body=ask.body,
-        content_type=ask.content_type,
-        if_match=ask.if_match,
-        connected_ns=ask.connected_ns,
+        method=request.method,
+        path=request.path,
+        query=request.query,
+        body=request.body,
+        content_type=request.content_type,
+        if_match=request.if_match,
+        connected_ns=request.connected_ns,
         **more,
     )

@@ -1,4 +1,4 @@
-"""Setting a tag by hand: judged, written down under the person's name, carried out, answered."""
+"""Manual tag writes: each is authorised, audited under the user's name, executed, and its result returned."""
 
 from __future__ import annotations
 
@@ -28,9 +28,10 @@ from gateway.pipeline.flow.image import Image
 from gateway.pipeline.translate.command import ParsedCommand, Refusal, parse_command
 from gateway.pipeline.views.source import plain_value
 
-WAIT_S: Final = 20.0  # for a command to end: after it the answer says how far it is
+# time to wait for a command's result; after it, the response reports the progress so far
+WAIT_S: Final = 20.0
 _CODES: Final = {
-    Outcome.ACCEPTED: 202,  # it goes on
+    Outcome.ACCEPTED: 202,  # still in progress
     Outcome.SENT: 200,
     Outcome.VERIFIED: 200,
     Outcome.REJECTED: 409,
@@ -38,29 +39,32 @@ _CODES: Final = {
     Outcome.UNKNOWN: 504,
 }
 _LIVE: Final = Arrival(expiry_ns=0)
-_TIMED: Final = Policy(age_proof=AgeProof.LIVE_DELIVERY)  # who gives it waits for the answer
+# the sender waits for the response, so the command is live
+_TIMED: Final = Policy(age_proof=AgeProof.LIVE_DELIVERY)
 
 
 class Setting(msgspec.Struct, frozen=True, kw_only=True):
-    """What a tag is to be set to. With an id, the same request again is not carried out twice."""
+    """The value to write to a tag. With an id, a repeated request is not executed twice."""
 
     value: Any
     id: str | None = None
-    within_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] | None = None  # not carried out later than that
-    was: Any = msgspec.UNSET  # what it showed when somebody decided: refused where it is another value by now
+    # the command expires after this time
+    within_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] | None = None
+    # the value that the user saw; the command is rejected if the tag's value has changed since
+    was: Any = msgspec.UNSET
 
 
 class CommandView(msgspec.Struct, frozen=True, kw_only=True):
-    """What became of it."""
+    """The result of a command."""
 
     id: str
     outcome: str  # accepted, sent, verified, rejected, expired, unknown
     reason: str = ""
-    value: Any = None  # that was read back
+    value: Any = None  # the value that was read back
 
 
 class PreviewQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """The value that a command would have."""
+    """The value of the command to preview."""
 
     value: str  # as JSON, such as 12.34
 
@@ -72,7 +76,9 @@ class CommandPreview(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CommandRefused(ProblemDetails, frozen=True, kw_only=True, omit_defaults=True):
-    """A command that was not carried out, or of which nobody knows: also with what `CommandView` has."""
+    """The error body for a command that was not executed or whose outcome is unknown, with fields as in
+    `CommandView`.
+    """
 
     outcome: str  # rejected, expired or unknown
     reason: str
@@ -80,17 +86,19 @@ class CommandRefused(ProblemDetails, frozen=True, kw_only=True, omit_defaults=Tr
 
 
 class ManualCommands:
-    """Commands of people, each under the name of whoever gave it."""
+    """The routes for users' commands. Each command is audited under its issuer's name."""
 
     def __init__(self, commands: CommandDispatcher, image: Callable[[], Image], *, clock: Clock) -> None:
         self._commands: Final = commands
         self._clock: Final = clock
         self._image: Final = image
-        self._written: Final[dict[str, tuple[int, Any]]] = {}  # by tag: when verified, and as what
-        self._under_way: Final[dict[tuple[str, str], CommandResult]] = {}  # by issuer and id
+        # tag → time and value of the last verified write
+        self._written: Final[dict[str, tuple[int, Any]]] = {}
+        # commands in progress, by issuer and id
+        self._under_way: Final[dict[tuple[str, str], CommandResult]] = {}
 
     def routes(self) -> tuple[Route, ...]:
-        """Of commands."""
+        """Return the command routes."""
         return (
             Route(
                 method="POST",
@@ -98,7 +106,7 @@ class ManualCommands:
                 role=Role.VIEWER,
                 served=Listener.API | Listener.APPLICATION,
                 handle=self._set,
-                summary="Set a tag. 202: it is still under way.",
+                summary="Write a tag. Returns 202 if the command is still in progress.",
                 body=Setting,
                 gives=CommandView,
                 refuses_with=CommandRefused,
@@ -108,7 +116,8 @@ class ManualCommands:
                 path="/commands/{device}/{tag}/preview",
                 role=Role.VIEWER,
                 handle=self._preview,
-                summary="The value that a command would write after rounding. Nothing is sent to the device.",
+                summary="Preview the value that a command would write after rounding. Nothing is sent to "
+                "the device.",
                 query=PreviewQuery,
                 gives=CommandPreview,
             ),
@@ -118,7 +127,7 @@ class ManualCommands:
                 role=Role.VIEWER,
                 served=Listener.API | Listener.APPLICATION,
                 handle=self._show,
-                summary="What has become of a command of one's own by now.",
+                summary="Get the current result of one of your own commands.",
                 gives=CommandView,
             ),
         )
@@ -127,30 +136,35 @@ class ManualCommands:
         device, tag = request.variables["device"], request.variables["tag"]
         point = self._image().point(device, tag)
         if point is None:
-            raise Refused(404, f"there is no tag {device}/{tag}")
-        asked = request.json(Setting)
-        self._compare(device, tag, asked.was)
-        payload = {"v": asked.value} if asked.id is None else {"v": asked.value, "id": asked.id}
-        said = parse_command(point, msgspec.json.encode(payload))
-        if asked.within_s is not None and isinstance(said, ParsedCommand):
-            ttl_ns, now_ns = round(asked.within_s * 1e9), self._clock.wall_ns()
-            said = msgspec.structs.replace(said, ttl_ns=ttl_ns, issued_ns=now_ns)
+            raise Refused(404, f"unknown tag {device}/{tag}")
+        setting = request.json(Setting)
+        self._compare(device, tag, setting.was)
+        payload = {"v": setting.value} if setting.id is None else {"v": setting.value, "id": setting.id}
+        command = parse_command(point, msgspec.json.encode(payload))
+        if setting.within_s is not None and isinstance(command, ParsedCommand):
+            ttl_ns, now_ns = round(setting.within_s * 1e9), self._clock.wall_ns()
+            command = msgspec.structs.replace(command, ttl_ns=ttl_ns, issued_ns=now_ns)
         issuer, newest = request.caller.issuer, list[CommandResult]()
-        role = None if request.caller.kind == APPLICATION else request.caller.role  # judged by its own rights
+        # applications are authorised by their own permissions
+        role = None if request.caller.kind == APPLICATION else request.caller.role
 
-        def go_on(result: CommandResult) -> None:
+        def on_progress(result: CommandResult) -> None:
             newest[:] = [result]
             self._under_way[issuer, result.id] = result
 
         work = asyncio.ensure_future(
             self._commands.execute(
-                said, issuer=issuer, arrival=_LIVE, policy=_TIMED, on_progress=go_on, role=role
+                command, issuer=issuer, arrival=_LIVE, policy=_TIMED, on_progress=on_progress, role=role
             )
         )
-        work.add_done_callback(lambda _: [self._under_way.pop((issuer, one.id), None) for one in newest])
+        work.add_done_callback(
+            lambda _: [self._under_way.pop((issuer, progress.id), None) for progress in newest]
+        )
         done, _ = await asyncio.wait([work], timeout=WAIT_S)
         if not done and not newest:
-            raise Refused(504, f"nothing became of it within {WAIT_S:g} s; the audit has what follows")
+            raise Refused(
+                504, f"the command had no result within {WAIT_S:g} s; see the audit log for its outcome"
+            )
         result = work.result() if done else newest[0]
         if result.cause is RefusalCause.ROLE:
             raise Refused(403, result.reason)
@@ -159,14 +173,14 @@ class ManualCommands:
         code = _CODES[result.outcome]
         if code < 400:
             return answer(_view(result), code)
-        is_of_value = result.cause is RefusalCause.VALUE or isinstance(said, Refusal)
-        return _refused(result, code, value=asked.value if is_of_value else msgspec.UNSET)
+        is_value_error = result.cause is RefusalCause.VALUE or isinstance(command, Refusal)
+        return _refused(result, code, value=setting.value if is_value_error else msgspec.UNSET)
 
     async def _preview(self, request: Request) -> Answer:
         device, tag = request.variables["device"], request.variables["tag"]
         point = self._image().point(device, tag)
         if point is None:
-            raise Refused(404, f"there is no tag {device}/{tag}")
+            raise Refused(404, f"unknown tag {device}/{tag}")
         parsed = parse_command(point, b'{"v":%b}' % request.fields(PreviewQuery).value.encode())
         written = (
             None if isinstance(parsed, Refusal) else self._commands.written_value(device, tag, parsed.value)
@@ -175,24 +189,27 @@ class ManualCommands:
 
     async def _show(self, request: Request) -> Answer:
         identity, issuer = request.variables["id"], request.caller.issuer
-        found = self._under_way.get((issuer, identity)) or self._commands.known(identity, issuer=issuer)
-        if found is None:
-            raise Refused(404, "no command of yours has this id")
-        return answer(_view(found))
+        result = self._under_way.get((issuer, identity)) or self._commands.known(identity, issuer=issuer)
+        if result is None:
+            raise Refused(404, "none of your commands has this id")
+        return answer(_view(result))
 
     def _compare(self, device: str, tag: str, was: Any) -> None:
-        """Two people at once: the second one has not seen what the first one did."""
+        """Reject the command if the tag's value is no longer `was`, for example after a concurrent write by
+        another user.
+        """
         reading = self._image().find(device, tag)
         if was is msgspec.UNSET or reading is None:
             return
         now = plain_value(reading.value)
         written = self._written.get(f"{device}/{tag}")
-        if written is not None and written[0] > reading.monotonic_ns:  # it has not been read since
+        # the tag has not been read since that write
+        if written is not None and written[0] > reading.monotonic_ns:
             now = written[1]
         if not _is_same(was, now):
             raise Refused(
                 409,
-                f"{device}/{tag} has changed meanwhile: it is {now} now, and was {was}",
+                f"{device}/{tag} has changed in the meantime: it is now {now}, and was {was}",
                 field="was",
                 found=str(now),
                 expected=str(was),
@@ -200,21 +217,24 @@ class ManualCommands:
 
 
 def _refused(result: CommandResult, code: int, *, value: Any) -> Answer:
-    """`value`: that with which something is wrong."""
+    """Build the error response for a failed command.
+
+    `value` is the invalid value, or UNSET if the value was not the cause.
+    """
     if value is not msgspec.UNSET:
         code = 400
     elif result.cause in {RefusalCause.CROWDED, RefusalCause.STORAGE}:
         code = 503
-    refused = Refused(code, result.reason or f"the command is {result.outcome.value}")
-    problem = msgspec.structs.asdict(refused.problem)
+    error = Refused(code, result.reason or f"the command is {result.outcome.value}")
+    problem = msgspec.structs.asdict(error.problem)
     if value is not msgspec.UNSET:
         problem |= {"field": "value", "found": str(value)[:200]}
     body = CommandRefused(**problem, id=result.id, outcome=result.outcome.value, reason=result.reason)
-    return Answer(refused.problem.status, msgspec.json.encode(body), PROBLEM, refused.headers)
+    return Answer(error.problem.status, msgspec.json.encode(body), PROBLEM, error.headers)
 
 
 def _is_same(was: Any, now: Any) -> bool:
-    """Also where a page has fewer digits of it."""
+    """Return whether two values are equal, allowing for numbers that a page shows with fewer digits."""
     if isinstance(was, int | float) and isinstance(now, int | float):
         return math.isclose(was, now, rel_tol=1e-6, abs_tol=1e-9)
     return bool(was == now)

@@ -1,4 +1,4 @@
-"""`/config`: the configuration's files as texts; validated, and applied in a transaction."""
+"""`/config`: serves the configuration files as text, validates changes, and applies them in a transaction."""
 
 from __future__ import annotations
 
@@ -46,9 +46,9 @@ from gateway.core.errors import StorageError
 from gateway.core.role import Role
 from gateway.pipeline.plan.trial import TrialResult
 
-CHECKS_MAX: Final = 3  # that wait; a page asks again
+CHECKS_MAX: Final = 3  # maximum queued checks; beyond that, the page retries
 CLOSE: Final = (("Connection", "close"),)
-"""Whoever confirms a configuration does so over a new connection: the next request needs one then."""
+"""Closes the connection after a response, because a configuration must be confirmed over a new connection."""
 _LINE: Final = re.compile(r"(?s)(.+?):(\d+):(\d+): found (.*?), expected (.*)")
 TryOut = Callable[[Mapping[str, bytes | None]], Awaitable[TrialResult]]
 _Handler: TypeAlias = Callable[[Request], Awaitable[Answer]]
@@ -71,7 +71,7 @@ class ConfigurationResource:
         log: AccessLog,
         schema: Callable[[], bytes],
     ) -> None:
-        """`files()` and `schema()` are called in the thread."""
+        """`files()` and `schema()` are called in the worker thread."""
         self._files: Final = files
         self._changes: Final = changes
         self._drafts: Final = drafts
@@ -83,10 +83,10 @@ class ConfigurationResource:
         self._log: Final = log
         self._schema: Final = schema
         self._checks = 0
-        self._one_by_one: Final = asyncio.Lock()  # each may take a processor and much memory
+        self._one_by_one: Final = asyncio.Lock()  # each check may use a whole CPU core and a lot of memory
 
     def routes(self) -> tuple[Route, ...]:
-        """Of the configuration."""
+        """Return the configuration routes."""
 
         def route(method: str, path: str, handle: _Handler, summary: str, **more: Any) -> Route:
             return Route(
@@ -99,14 +99,20 @@ class ConfigurationResource:
             )
 
         return (
-            route("GET", "", self._show, "Files, and what is on trial.", gives=ConfigurationView),
-            route("GET", "/files/{name*}", self._text, "One file as text.", gives=FileText),
-            route("GET", "/schema", self._give_schema, "JSON Schema of the configuration."),
+            route(
+                "GET",
+                "",
+                self._show,
+                "List the files and any change that is pending confirmation.",
+                gives=ConfigurationView,
+            ),
+            route("GET", "/files/{name*}", self._text, "Get one file as text.", gives=FileText),
+            route("GET", "/schema", self._give_schema, "Get the JSON Schema of the configuration."),
             route(
                 "POST",
                 "/check",
                 self._check,
-                "Faults, by line. 422: it has some.",
+                "Validate changed files. Returns 422 with the errors by line.",
                 body=FileChanges,
                 gives=CheckPassed,
             ),
@@ -114,134 +120,160 @@ class ConfigurationResource:
                 "POST",
                 "/diff",
                 self._diff,
-                "What would change and restart.",
+                "Show what would change and restart.",
                 body=FileChanges,
                 gives=Difference,
             ),
-            route("POST", "/apply", self._apply, "Apply on trial.", body=NewConfiguration, gives=ChangeView),
             route(
-                "GET", "/change", self._change, "What is on trial; null: nothing.", gives=ChangeView | None
+                "POST",
+                "/apply",
+                self._apply,
+                "Apply a configuration, pending confirmation.",
+                body=NewConfiguration,
+                gives=ChangeView,
             ),
-            route("POST", "/confirm", self._confirm, "Keep the change.", body=Confirmation, gives=ChangeView),
-            route("POST", "/rollback", self._roll_back, "Roll the change back."),
+            route(
+                "GET",
+                "/change",
+                self._change,
+                "Get the change that is pending confirmation, or null.",
+                gives=ChangeView | None,
+            ),
+            route(
+                "POST",
+                "/confirm",
+                self._confirm,
+                "Confirm the pending change.",
+                body=Confirmation,
+                gives=ChangeView,
+            ),
+            route("POST", "/rollback", self._roll_back, "Roll back the pending change."),
             route(
                 "POST",
                 "/merge",
                 self._merge,
-                "Your version of a file beside the one that somebody else has taken over meanwhile.",
+                "Merge your version of a file with one that another user has applied in the meantime.",
                 body=MyVersion,
                 gives=Versions,
             ),
-            route("GET", "/revisions", self._revisions, "Earlier configurations.", gives=list[Revision]),
-            route("GET", "/revisions/{number}", self._revision, "One of them.", gives=RevisionView),
-            route("GET", "/draft", self._draft, "What you had not taken over yet.", gives=Draft),
-            route("PUT", "/draft", self._save_draft, "Keep what you are editing.", body=Draft),
-            route("DELETE", "/draft", self._discard_draft, "Forget it."),
+            route(
+                "GET",
+                "/revisions",
+                self._revisions,
+                "List earlier revisions of the configuration.",
+                gives=list[Revision],
+            ),
+            route("GET", "/revisions/{number}", self._revision, "Get one revision.", gives=RevisionView),
+            route("GET", "/draft", self._draft, "Get your draft of unapplied changes.", gives=Draft),
+            route("PUT", "/draft", self._save_draft, "Save your draft.", body=Draft),
+            route("DELETE", "/draft", self._discard_draft, "Discard your draft."),
             *self._more_routes,
         )
 
     async def change_secret(self, caller: Caller, name: str, value: bytes | None) -> None:
-        """Set or delete a secret on trial. Raises `Refused` and `StorageError`."""
+        """Set or delete a secret, pending confirmation. Raises `Refused` or `StorageError`."""
         files = await self._worker.run(self._files)
-        why = f"{'deleted' if value is None else 'set'} the secret {name}"
+        reason = f"{'deleted' if value is None else 'set'} the secret {name}"
         secrets = {str(files.secrets / name): value}
         action = "remove-secret" if value is None else "set-secret"
         await self._authorize(caller, action, secrets)
         await self._log.change(caller, action, name)
         with _as_refusal():
-            await self._changes.begin({}, by=caller.name, why=why, secrets=secrets)
+            await self._changes.begin({}, by=caller.name, why=reason, secrets=secrets)
 
     async def _authorize(self, caller: Caller, action: str, changes: Mapping[str, bytes | None]) -> None:
-        """Refuse, and audit, a change that needs an administrator."""
+        """Reject and audit a change that needs an administrator, unless the caller is one."""
         try:
             await self._worker.run(lambda: self._access.check_writing(caller, changes))
-        except Refused as refused:
-            await self._log.note(caller.issuer, caller.peer, action, why_not=str(refused))
+        except Refused as error:
+            await self._log.note(caller.issuer, caller.peer, action, why_not=str(error))
             raise
 
     async def _show(self, request: Request) -> Answer:
         change, now_ms = self._changes.view(), self._clock.wall_ns() // 1_000_000
 
-        def look() -> ConfigurationView:
+        def build_view() -> ConfigurationView:
             files = self._files()
-            there = files.read()
+            current = files.read()
             if change is None and not self._changes.is_open:
-                with contextlib.suppress(StorageError):  # it is needed only where two people change one file
-                    files.revisions.note(there, by="", why="edited by hand", at_ms=now_ms)
+                # the revision is only needed to merge concurrent edits
+                with contextlib.suppress(StorageError):
+                    files.revisions.note(current, by="", why="edited by hand", at_ms=now_ms)
             return ConfigurationView(
-                files=tuple(files.listed(there)),
-                digest=digest_of_all(there),
+                files=tuple(files.listed(current)),
+                digest=digest_of_all(current),
                 read_only=files.read_only(),
                 change=change,
                 reverted=self._changes.reverted(),
                 has_draft=self._drafts.read(request.caller.name) is not None,
             )
 
-        found = await self._worker.run(look)
-        return Answer(200, msgspec.json.encode(found), headers=(("ETag", f'"{found.digest}"'),))
+        view = await self._worker.run(build_view)
+        return Answer(200, msgspec.json.encode(view), headers=(("ETag", f'"{view.digest}"'),))
 
     async def _text(self, request: Request) -> Answer:
-        found = await self._worker.run(lambda: self._files().text(request.variables["name"]))
-        return Answer(200, msgspec.json.encode(found), headers=(("ETag", f'"{found.digest}"'),))
+        file_text = await self._worker.run(lambda: self._files().text(request.variables["name"]))
+        return Answer(200, msgspec.json.encode(file_text), headers=(("ETag", f'"{file_text.digest}"'),))
 
     async def _give_schema(self, _request: Request) -> Answer:
         return Answer(200, await self._worker.run(self._schema), "application/schema+json")
 
-    # What would be
+    # Dry runs
 
     async def _tried(
         self, caller: Caller, texts: Mapping[str, str | None]
     ) -> tuple[dict[str, bytes], TrialResult]:
         if self._checks >= CHECKS_MAX:
-            raise Refused(503, "other checks are under way", headers=(("Retry-After", "2"),))
+            raise Refused(503, "too many checks are in progress", headers=(("Retry-After", "2"),))
         self._checks += 1
         try:
-            there, wanted = await self._worker.run(lambda: self._wanted(texts))
-            await self._worker.run(lambda: self._access.check_reading(caller, wanted))
+            current, proposed = await self._worker.run(lambda: self._wanted(texts))
+            await self._worker.run(lambda: self._access.check_reading(caller, proposed))
             async with self._one_by_one:
-                return there, await self._try_out(wanted)
+                return current, await self._try_out(proposed)
         finally:
             self._checks -= 1
 
     def _wanted(self, texts: Mapping[str, str | None]) -> tuple[dict[str, bytes], dict[str, bytes | None]]:
         files = self._files()
-        there = files.read()
-        return there, files.wanted(texts, there)
+        current = files.read()
+        return current, files.wanted(texts, current)
 
     async def _check(self, request: Request) -> Answer:
-        _, tried = await self._tried(request.caller, request.json(FileChanges).files)
-        _refuse_faults(tried)
+        _, dry_run = await self._tried(request.caller, request.json(FileChanges).files)
+        _refuse_faults(dry_run)
         return answer(
-            CheckPassed(warnings=_faults(tried.warnings), version=tried.version, effect=tried.effect)
+            CheckPassed(warnings=_faults(dry_run.warnings), version=dry_run.version, effect=dry_run.effect)
         )
 
     async def _diff(self, request: Request) -> Answer:
         texts = request.json(FileChanges).files
-        there, tried = await self._tried(request.caller, texts)
+        current, dry_run = await self._tried(request.caller, texts)
         hide = (await self._worker.run(self._files)).texts.hide
 
         def compare() -> Difference:
-            found = [
-                diff_of(name, hide(text_of(there[name])) if name in there else None, text)
+            diffs = [
+                diff_of(name, hide(text_of(current[name])) if name in current else None, text)
                 for name, text in texts.items()
             ]
             return Difference(
-                files=tuple([one for one in found if one.lines]),
-                faults=_faults(tried.errors),
-                warnings=_faults(tried.warnings),
-                effect=tried.effect,
+                files=tuple([diff for diff in diffs if diff.lines]),
+                faults=_faults(dry_run.errors),
+                warnings=_faults(dry_run.warnings),
+                effect=dry_run.effect,
             )
 
         return answer(await self._worker.run(compare))
 
-    # Taking over
+    # Applying
 
     async def _apply(self, request: Request) -> Answer:
-        asked, by = request.json(NewConfiguration), request.caller.name
-        if not CONFIRM_S_MIN <= asked.confirm_s <= CONFIRM_S_MAX:
+        body, by = request.json(NewConfiguration), request.caller.name
+        if not CONFIRM_S_MIN <= body.confirm_s <= CONFIRM_S_MAX:
             raise Refused(
                 400,
-                f"found {asked.confirm_s} s to confirm it, expected {CONFIRM_S_MIN} to {CONFIRM_S_MAX}",
+                f"found a confirmation timeout of {body.confirm_s} s, expected {CONFIRM_S_MIN} "
+                f"to {CONFIRM_S_MAX}",
                 field="confirm_s",
             )
         self._changes.require_idle()
@@ -249,141 +281,156 @@ class ConfigurationResource:
         now_ms = self._clock.wall_ns() // 1_000_000
 
         def prepare() -> tuple[dict[str, bytes | None], list[Conflict]]:
-            there = files.read()
-            if asked.revision is not None:
-                earlier = files.revisions.files(asked.revision)
+            current = files.read()
+            if body.revision is not None:
+                earlier = files.revisions.files(body.revision)
                 if earlier is None:
-                    raise Refused(404, f"there is no revision {asked.revision}")
-                wanted: dict[str, bytes | None] = {**dict.fromkeys(there), **earlier}
-                wanted = {name: data for name, data in wanted.items() if data != there.get(name)}
-                for name in wanted:
-                    if why := files.read_only(name):
-                        raise Refused(422, f"{name}: {why}", field=name)
-                return wanted, []
-            based_on = asked.based_on
-            if request.if_match.strip() in {"*", f'"{digest_of_all(there)}"'}:  # of `GET /config`
-                based_on = {name: digest_of(there.get(name)) for name in asked.files}
-            if conflicts := files.conflicts(list(asked.files), based_on, there):
+                    raise Refused(404, f"unknown revision {body.revision}")
+                proposed: dict[str, bytes | None] = {**dict.fromkeys(current), **earlier}
+                proposed = {name: data for name, data in proposed.items() if data != current.get(name)}
+                for name in proposed:
+                    if reason := files.read_only(name):
+                        raise Refused(422, f"{name}: {reason}", field=name)
+                return proposed, []
+            based_on = body.based_on
+            if request.if_match.strip() in {"*", f'"{digest_of_all(current)}"'}:  # the ETag of `GET /config`
+                based_on = {name: digest_of(current.get(name)) for name in body.files}
+            if conflicts := files.conflicts(list(body.files), based_on, current):
                 return {}, conflicts
-            return files.wanted(asked.files, there, is_written=True), []
+            return files.wanted(body.files, current, is_written=True), []
 
-        wanted, conflicts = await self._worker.run(prepare)
+        proposed, conflicts = await self._worker.run(prepare)
         if conflicts:
             return _changed_meanwhile(conflicts)
-        number = asked.revision if asked.secrets_of is None else asked.secrets_of
+        number = body.revision if body.secrets_of is None else body.secrets_of
         secrets = {} if number is None else await self._worker.run(lambda: files.secrets_of(number))
-        if not wanted and not secrets:
-            raise Refused(400, "nothing is changed: the files on disk say the same")
-        changes = {**wanted, **secrets}
+        if not proposed and not secrets:
+            raise Refused(400, "nothing to apply: the files on disk are identical")
+        changes = {**proposed, **secrets}
         await self._worker.run(lambda: self._access.check_reading(request.caller, changes))
-        tried = await self._try_out(wanted)
-        _refuse_faults(tried)
+        dry_run = await self._try_out(proposed)
+        _refuse_faults(dry_run)
         await self._authorize(request.caller, "apply-configuration", changes)
         self._changes.require_idle()
         await self._worker.run(
             lambda: files.revisions.note(files.read(), by="", why="edited by hand", at_ms=now_ms)
         )
-        why = asked.why[:500] or ("" if asked.revision is None else f"back to revision {asked.revision}")
-        names = ", ".join([*wanted, *[f"secret {Path(path).name}" for path in secrets]])
-        await self._log.change(request.caller, "apply-configuration", f"{names}: {why}")
+        reason = body.why[:500] or ("" if body.revision is None else f"restore revision {body.revision}")
+        names = ", ".join([*proposed, *[f"secret {Path(path).name}" for path in secrets]])
+        await self._log.change(request.caller, "apply-configuration", f"{names}: {reason}")
         await self._changes.begin(
-            wanted,
+            proposed,
             by=by,
-            why=why,
-            confirm_s=asked.confirm_s,
+            why=reason,
+            confirm_s=body.confirm_s,
             secrets=secrets,
-            restart_for=() if tried.effect is None else tried.effect.at_next_start,
+            restart_for=() if dry_run.effect is None else dry_run.effect.at_next_start,
         )
-        found = self._changes.view()
-        return Answer(202, msgspec.json.encode(found), headers=CLOSE)
+        view = self._changes.view()
+        return Answer(202, msgspec.json.encode(view), headers=CLOSE)
 
     async def _change(self, _request: Request) -> Answer:
         return answer(self._changes.view())
 
     async def _confirm(self, request: Request) -> Answer:
-        asked = request.json(Confirmation)
-        trial = self._changes.require_open()
-        if trial.runs_since_ns is None or request.connected_ns <= trial.runs_since_ns:
+        body = request.json(Confirmation)
+        pending = self._changes.require_open()
+        if pending.runs_since_ns is None or request.connected_ns <= pending.runs_since_ns:
             raise Refused(
                 409,
-                "this connection is older than the new configuration: send it again over a new one, "
-                "which proves that there can be one",
+                "this connection was opened before the new configuration started: resend the request over a "
+                "new connection, to prove that connecting still works",
                 field="connection",
                 headers=CLOSE,
             )
         view = self._changes.view()
-        accepted = ", ".join(asked.without)
-        if asked.anyway and view is not None:
+        accepted = ", ".join(body.without)
+        if body.anyway and view is not None:
             accepted = f"keep anyway: {'; '.join(view.problems or view.awaited) or 'nothing is worse'}"
         await self._log.change(request.caller, "confirm-configuration", accepted)
-        self._require_same(trial.applied_ms)
-        await self._changes.confirm(request.caller.name, asked.without, is_forced=asked.anyway)
+        self._require_same(pending.applied_ms)
+        await self._changes.confirm(request.caller.name, body.without, is_forced=body.anyway)
         return answer(self._changes.view(), 202)
 
     def _require_same(self, applied_ms: int) -> None:
-        """Another change may have begun while the request waited for the disk."""
+        """Raise `Refused` if another change started while the request was waiting for the disk."""
         if self._changes.require_open().applied_ms != applied_ms:
-            raise Refused(409, "another change is on trial now")
+            raise Refused(409, "another change is now pending confirmation")
 
     async def _roll_back(self, request: Request) -> Answer:
-        trial = self._changes.require_open()
+        pending = self._changes.require_open()
         files, secrets = await self._worker.run(self._changes.previous_files)
         await self._authorize(request.caller, "take-back-configuration", {**files, **secrets})
         await self._log.change(request.caller, "take-back-configuration")
-        self._require_same(trial.applied_ms)
+        self._require_same(pending.applied_ms)
         await self._changes.roll_back(request.caller.name)
         return Answer(204, b"")
 
     async def _merge(self, request: Request) -> Answer:
-        mine = request.json(MyVersion)
+        my_version = request.json(MyVersion)
         return answer(
-            await self._worker.run(lambda: self._files().versions(mine.name, mine.text, mine.based_on))
+            await self._worker.run(
+                lambda: self._files().versions(my_version.name, my_version.text, my_version.based_on)
+            )
         )
 
-    # Before and after
+    # Revisions and drafts
 
     async def _revisions(self, _request: Request) -> Answer:
-        def look() -> Sequence[Revision]:
+        def list_revisions() -> Sequence[Revision]:
             files = self._files()
-            was_open, there = self._changes.is_open, files.read()
+            was_open, current = self._changes.is_open, files.read()
             if not was_open and not self._changes.is_open:
                 now_ms = self._clock.wall_ns() // 1_000_000
-                files.revisions.note(there, by="", why="edited by hand", at_ms=now_ms)
+                files.revisions.note(current, by="", why="edited by hand", at_ms=now_ms)
             return files.revisions.listed()
 
-        return answer(await self._worker.run(look))
+        return answer(await self._worker.run(list_revisions))
 
     async def _revision(self, request: Request) -> Answer:
-        asked = request.variables["number"]
+        number_text = request.variables["number"]
 
-        def look() -> RevisionView:
+        def build_view() -> RevisionView:
             files = self._files()
-            earlier = files.revisions.files(int(asked)) if asked.isascii() and asked.isdecimal() else None
+            earlier = (
+                files.revisions.files(int(number_text))
+                if number_text.isascii() and number_text.isdecimal()
+                else None
+            )
             if earlier is None:
-                raise Refused(404, f"there is no revision {asked:.20}")
-            there, hide = files.read(), files.texts.hide
+                raise Refused(404, f"unknown revision {number_text:.20}")
+            current, hide = files.read(), files.texts.hide
 
             def text(data: bytes | None) -> str | None:
                 return None if data is None else hide(text_of(data))
 
             names = [
-                name for name in sorted(there.keys() | earlier.keys()) if there.get(name) != earlier.get(name)
+                name
+                for name in sorted(current.keys() | earlier.keys())
+                if current.get(name) != earlier.get(name)
             ]
-            head = next(one for one in files.revisions.listed() if one.number == int(asked))
+            head = next(
+                revision for revision in files.revisions.listed() if revision.number == int(number_text)
+            )
             return RevisionView(
                 revision=head,
-                files=tuple([diff_of(one, text(there.get(one)), text(earlier.get(one))) for one in names]),
-                texts={one: text(earlier.get(one)) for one in names},
-                secrets=tuple(Path(path).name for path in files.secrets_of(int(asked))),
+                files=tuple(
+                    [
+                        diff_of(file_name, text(current.get(file_name)), text(earlier.get(file_name)))
+                        for file_name in names
+                    ]
+                ),
+                texts={file_name: text(earlier.get(file_name)) for file_name in names},
+                secrets=tuple(Path(path).name for path in files.secrets_of(int(number_text))),
             )
 
-        return answer(await self._worker.run(look))
+        return answer(await self._worker.run(build_view))
 
     async def _draft(self, request: Request) -> Answer:
-        found = await self._worker.run(lambda: self._drafts.read(request.caller.name))
-        if found is None:
+        draft = await self._worker.run(lambda: self._drafts.read(request.caller.name))
+        if draft is None:
             raise Refused(404, "you have no draft")
-        return answer(found)
+        return answer(draft)
 
     async def _save_draft(self, request: Request) -> Answer:
         draft = request.json(Draft)
@@ -406,31 +453,29 @@ def _as_refusal() -> Iterator[None]:
 
 
 def _told(handle: _Handler) -> Handler:
-    """A disk that refuses is an answer."""
+    """Wrap a handler so that storage and transaction errors become error responses."""
 
-    async def answer_or_refuse(request: Request) -> Answer:
+    async def wrapper(request: Request) -> Answer:
         try:
             with _as_refusal():
                 return await handle(request)
         except StorageError as error:
             raise Refused(503, str(error), headers=(("Retry-After", "10"),)) from error
 
-    return answer_or_refuse
+    return wrapper
 
 
 def _changed_meanwhile(conflicts: Sequence[Conflict]) -> Answer:
-    names = ", ".join(one.name for one in conflicts)
-    detail = f"somebody else has changed {names}: take over what is new there, then apply again"
-    body = ChangedMeanwhile(
-        status=409, title="It was changed meanwhile", detail=detail, conflicts=tuple(conflicts)
-    )
+    names = ", ".join(conflict.name for conflict in conflicts)
+    detail = f"another user has changed {names}: merge those changes, then apply again"
+    body = ChangedMeanwhile(status=409, title="Edit conflict", detail=detail, conflicts=tuple(conflicts))
     return Answer(409, msgspec.json.encode(body), PROBLEM)
 
 
-def _refuse_faults(tried: TrialResult) -> None:
-    if tried.errors:
-        count = "1 fault" if len(tried.errors) == 1 else f"{len(tried.errors)} faults"
-        raise Refused(422, f"{count}: {tried.errors[0]}", faults=_faults(tried.errors))
+def _refuse_faults(dry_run: TrialResult) -> None:
+    if dry_run.errors:
+        count = "1 error" if len(dry_run.errors) == 1 else f"{len(dry_run.errors)} errors"
+        raise Refused(422, f"{count}: {dry_run.errors[0]}", faults=_faults(dry_run.errors))
 
 
 def _faults(lines: Sequence[str]) -> tuple[Fault, ...]:
@@ -438,20 +483,20 @@ def _faults(lines: Sequence[str]) -> tuple[Fault, ...]:
 
 
 def fault_of(line: str) -> Fault:
-    """`FILE:LINE:COLUMN: found …, expected …` in its parts."""
-    found = _LINE.fullmatch(line)
-    if found is None:
+    """Parse `FILE:LINE:COLUMN: found …, expected …` into its parts."""
+    match = _LINE.fullmatch(line)
+    if match is None:
         return Fault(text=line)
     return Fault(
-        file=found[1],
-        line=int(found[2]),
-        column=int(found[3]),
-        found=found[4],
-        expected=found[5],
+        file=match[1],
+        line=int(match[2]),
+        column=int(match[3]),
+        found=match[4],
+        expected=match[5],
         text=line,
     )
 
 
 def small_schema(text: bytes) -> bytes:
-    """Without what is there for people's eyes."""
+    """Return the schema as compact JSON, without whitespace."""
     return json.dumps(json.loads(text), separators=(",", ":"), ensure_ascii=False).encode()

@@ -16,42 +16,42 @@ from gateway.pipeline.plan.trial import Effect
 
 
 class FileChanges(msgspec.Struct, frozen=True, kw_only=True):
-    """Files as they are to be; null: without this one."""
+    """The proposed content of files by name; null deletes a file."""
 
     files: dict[str, str | None]
 
 
 class NewConfiguration(msgspec.Struct, frozen=True, kw_only=True):
-    """What to apply."""
+    """A configuration change to apply."""
 
     files: dict[str, str | None] = {}
-    based_on: dict[str, str] = {}  # digest of each file when somebody began to edit it; "" for a new one
-    revision: int | None = None  # instead: all files of this one, and its secrets
-    secrets_of: int | None = None  # besides the files: secrets as they were in this revision
+    based_on: dict[str, str] = {}  # digest of each file when editing began; "" for a new file
+    revision: int | None = None  # instead of `files`: restore all files and secrets of this revision
+    secrets_of: int | None = None  # in addition to `files`: restore the secrets of this revision
     why: str = ""
     confirm_s: int = CONFIRM_S
 
 
 class Confirmation(msgspec.Struct, frozen=True, kw_only=True):
-    """Keeps the change once nothing is worse than before."""
+    """A request to confirm the pending change once no component is worse off than before."""
 
     without: tuple[str, ...] = ()  # failures to accept, as `down` names them
     anyway: bool = False  # accept every failure, and do not wait for the verdict
 
 
 class ConfigurationView(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything at a glance."""
+    """An overview of the configuration: its files and any pending change."""
 
     files: tuple[FileView, ...]
-    digest: str  # of all of them
-    read_only: str  # why nothing can be changed here; empty where it can
-    change: ChangeView | None  # on trial
+    digest: str  # digest of all files
+    read_only: str  # why the configuration cannot be changed here; empty if it can
+    change: ChangeView | None  # the change that is pending confirmation
     reverted: Reverted | None  # the last rollback
     has_draft: bool
 
 
 class CheckPassed(msgspec.Struct, frozen=True, kw_only=True):
-    """No errors."""
+    """The result of a check that found no errors."""
 
     warnings: tuple[Fault, ...]
     version: str
@@ -59,34 +59,34 @@ class CheckPassed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):
-    """What would change."""
+    """The changes that applying the proposed files would make."""
 
     openapi_name: ClassVar[str] = "Difference"
 
     files: tuple[FileDiff, ...]
-    faults: tuple[Fault, ...]  # with any it is not taken over
+    faults: tuple[Fault, ...]  # validation errors; if there are any, the change cannot be applied
     warnings: tuple[Fault, ...]
     effect: Effect | None
 
 
 class RevisionView(msgspec.Struct, frozen=True, kw_only=True):
-    """An earlier configuration, and how it differs from that on disk."""
+    """An earlier revision of the configuration, and how it differs from the one on disk."""
 
     revision: Revision
     files: tuple[FileDiff, ...]
-    texts: dict[str, str | None]  # of those files, as they were
-    secrets: tuple[str, ...]  # names of those that are others now
+    texts: dict[str, str | None]  # content of the differing files in that revision
+    secrets: tuple[str, ...]  # names of the secrets that have changed since
 
 
 class ChangedMeanwhile(ProblemDetails, frozen=True, kw_only=True, omit_defaults=True):
-    """409: both versions; yours is what you sent."""
+    """The 409 response to an edit conflict, with the current version of each conflicting file."""
 
     type: Literal["changed-meanwhile"] = "changed-meanwhile"
     conflicts: tuple[Conflict, ...] = ()
 
 
 class MyVersion(msgspec.Struct, frozen=True, kw_only=True):
-    """A file as you want it, and the digest of the one with which you began."""
+    """Your version of a file, and the digest of the version that you started from."""
 
     name: str
     text: str

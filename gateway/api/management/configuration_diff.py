@@ -1,4 +1,4 @@
-"""What changed between two texts, for people."""
+"""Computes a line diff between two texts, for display."""
 
 from __future__ import annotations
 
@@ -9,23 +9,24 @@ from typing import Final, Literal
 import msgspec
 
 CONTEXT: Final = 3
-COMPARED_MAX: Final = 3_000  # lines between the first and the last that differ: more are shown as replaced
+# maximum lines between the first and last difference; a larger range is shown as replaced
+COMPARED_MAX: Final = 3_000
 SHOWN_MAX: Final = 2_000
 
 Kind = Literal[" ", "-", "+", "@"]
-Operation = tuple[str, int, int, int, int]  # as difflib has them
+Operation = tuple[str, int, int, int, int]  # a difflib opcode
 
 
 class DiffLine(msgspec.Struct, frozen=True, array_like=True):
-    """One line. `@`: lines are left out before the next one."""
+    """One line of a diff. The kind `@` marks omitted lines before the next line."""
 
     kind: Kind
-    number: int  # in the new text; of a line that goes, in the old one
+    number: int  # line number in the new text, or in the old text for a removed line
     text: str
 
 
 class FileDiff(msgspec.Struct, frozen=True, kw_only=True):
-    """One file. Nothing changed where there are no lines."""
+    """The diff of one file. It has no lines if nothing changed."""
 
     name: str
     state: Literal["new", "gone", "changed"]
@@ -36,7 +37,10 @@ class FileDiff(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def diff_of(name: str, before: str | None, after: str | None) -> FileDiff:
-    """None: there is no such file. Kinds of line ends are no difference."""
+    """Return the diff of a file.
+
+    None means that the file does not exist. Line ending differences are ignored.
+    """
     old, new = (before or "").splitlines(), (after or "").splitlines()
     lines: list[DiffLine] = []
     for group in _groups(old, new):
@@ -50,15 +54,18 @@ def diff_of(name: str, before: str | None, after: str | None) -> FileDiff:
     return FileDiff(
         name=name,
         state="new" if before is None else "gone" if after is None else "changed",
-        added=sum(one.kind == "+" for one in lines),
-        removed=sum(one.kind == "-" for one in lines),
+        added=sum(line.kind == "+" for line in lines),
+        removed=sum(line.kind == "-" for line in lines),
         lines=tuple(lines[:SHOWN_MAX]),
         is_cut=len(lines) > SHOWN_MAX,
     )
 
 
 def _groups(old: list[str], new: list[str]) -> Iterator[list[Operation]]:
-    """What changed, with lines around it. Equal beginnings and ends are not compared: files are long."""
+    """Yield groups of difflib opcodes with context lines.
+
+    The common prefix and suffix are skipped, because files are long.
+    """
     start = end = 0
     shorter = min(len(old), len(new))
     while start < shorter and old[start] == new[start]:

@@ -1,4 +1,4 @@
-"""What somebody is editing: it survives a closed tab, an ended session and a restart."""
+"""Stores users' unapplied edits, so that they survive a closed tab, an expired session and a restart."""
 
 from __future__ import annotations
 
@@ -22,19 +22,19 @@ class Draft(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Drafts:
-    """One for each user. Every method blocks and raises `StorageError`."""
+    """The store of drafts, one per user. Every method blocks and raises `StorageError`."""
 
     def __init__(self, filesystem: FileSystem, directory: Path) -> None:
         self._filesystem: Final = filesystem
         self._directory: Final = directory
 
     def read(self, user: str) -> Draft | None:
-        """None where there is none."""
+        """Return the user's draft, or None if there is none."""
         data = self._file(user).read()
         return None if data is None else msgspec.json.decode(data, type=Draft)
 
     def save(self, user: str, draft: Draft) -> None:
-        """In the place of the one before. One without a file is none."""
+        """Replace the user's draft. A draft without files deletes it."""
         if not draft.files:
             self.discard(user)
             return
@@ -45,9 +45,9 @@ class Drafts:
         self._file(user).write(msgspec.json.encode(draft))
 
     def discard(self, user: str) -> None:
-        """Nothing happens where there is none."""
+        """Delete the user's draft, if there is one."""
         self._file(user).path.unlink(missing_ok=True)
 
     def _file(self, user: str) -> WholeFile:
-        name = hashlib.sha256(user.encode()).hexdigest()[:32]  # whatever users are called
+        name = hashlib.sha256(user.encode()).hexdigest()[:32]  # a hash is a safe file name for any user name
         return WholeFile(self._filesystem, self._directory / name)

@@ -1,4 +1,4 @@
-"""The configuration's files on disk, for whoever edits them in a browser. Everything here blocks."""
+"""Access to the configuration files on disk for the browser editor. Everything here blocks."""
 
 from __future__ import annotations
 
@@ -25,23 +25,23 @@ from gateway.disk.whole import WholeFile
 
 FILES_MAX: Final = 1000
 CHANGED_BYTES_MAX: Final = (
-    4_000_000  # of files that are changed together: some 40,000 tags, checked in seconds
+    4_000_000  # total size of files changed together: about 40,000 tags, checked in seconds
 )
 
 
 class FileView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One file in a list."""
+    """One entry in the list of configuration files."""
 
     openapi_name: ClassVar[str] = "FileView"
 
     name: str
     size: int
     digest: str
-    read_only: str = ""  # why it cannot be changed here
+    read_only: str = ""  # why the file cannot be changed here
 
 
 class FileText(msgspec.Struct, frozen=True, kw_only=True):
-    """One file. Secrets in it are hidden; who saves the text keeps them."""
+    """The text of one file. Its secrets are masked, and are restored when the text is saved."""
 
     name: str
     text: str
@@ -49,49 +49,49 @@ class FileText(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Conflict(msgspec.Struct, frozen=True, kw_only=True):
-    """A file that somebody else changed meanwhile."""
+    """A file that another user has changed in the meantime."""
 
     name: str
-    text: str | None  # as it is now; null: it is gone
+    text: str | None  # current content; null if the file was deleted
     digest: str
 
 
 class Versions(msgspec.Struct, frozen=True, kw_only=True):
-    """A file that two people changed."""
+    """The merge of two concurrent edits of a file."""
 
     name: str
-    theirs: str | None  # as it is now; null: it is gone
-    digest: str  # of it
-    by: str  # who changed it; empty: somebody who edits the files by hand
-    has_base: bool  # it is known from which text you began
-    pieces: tuple[Piece, ...]  # of both texts, by their lines
+    theirs: str | None  # current content; null if the file was deleted
+    digest: str  # digest of the current content
+    by: str  # the user who changed it; empty if the files were edited by hand
+    has_base: bool  # whether the version that you started from is known
+    pieces: tuple[Piece, ...]  # line ranges of both texts
 
 
 class ConfigurationFiles:
-    """Below the directory of gateway.yaml. Raises `StorageError` and `Refused`."""
+    """The YAML files below the directory of gateway.yaml. Methods raise `StorageError` and `Refused`."""
 
-    def __init__(self, filesystem: FileSystem, home: Path, state: Path) -> None:
-        self.home: Final = home
+    def __init__(self, filesystem: FileSystem, config_dir: Path, state: Path) -> None:
+        self.home: Final = config_dir
         self._state: Final = state
         self.secrets: Final = (state / CREDENTIALS).absolute()
-        place = configuration_change(state).parent
-        self.revisions: Final = Revisions(filesystem, place / "revisions", state / CREDENTIALS)
-        self.texts: Final = Secrets(_key(filesystem, place / "hidden.key"))
+        change_dir = configuration_change(state).parent
+        self.revisions: Final = Revisions(filesystem, change_dir / "revisions", state / CREDENTIALS)
+        self.texts: Final = Secrets(_key(filesystem, change_dir / "hidden.key"))
 
     def read(self) -> dict[str, bytes]:
-        """All of them, by name."""
-        found: dict[str, bytes] = {}
+        """Return the content of all files, by name."""
+        contents: dict[str, bytes] = {}
         for path in yaml_files(self.home, self._state):
-            if len(found) >= FILES_MAX:
+            if len(contents) >= FILES_MAX:
                 break
             try:
-                found[path.relative_to(self.home).as_posix()] = read_whole(path)
+                contents[path.relative_to(self.home).as_posix()] = read_whole(path)
             except OSError as error:
-                raise StorageError(f"{path}: cannot be read: {error.strerror or error}") from error
-        return found
+                raise StorageError(f"cannot read {path}: {error.strerror or error}") from error
+        return contents
 
     def listed(self, files: Mapping[str, bytes]) -> list[FileView]:
-        """The main file first."""
+        """Return a list entry for each file, the main file first."""
         names = sorted(files, key=lambda name: (name != MAIN_FILE, name.count("/"), name))
         return [
             FileView(
@@ -105,89 +105,101 @@ class ConfigurationFiles:
         ]
 
     def read_only(self, name: str = MAIN_FILE) -> str:
-        """Why this file, which may be a new one, cannot be written; empty where it can."""
-        place = self.home
+        """Return why a file, which may be new, cannot be written, or an empty string if it can."""
+        path = self.home
         for part in Path(name).parts:
-            if place.is_symlink() and place != self.home:
-                return f"{place} is a link to another place: edit it there"
-            if not place.is_dir():
-                return "" if not place.exists() else f"{place} is a file"
-            if not os.access(place, os.W_OK):
-                if os.statvfs(place).f_flag & os.ST_RDONLY:
+            if path.is_symlink() and path != self.home:
+                return f"{path} is a symbolic link: edit its target instead"
+            if not path.is_dir():
+                return "" if not path.exists() else f"{path} is a file"
+            if not os.access(path, os.W_OK):
+                if os.statvfs(path).f_flag & os.ST_RDONLY:
                     return (
-                        f"{place} is read-only for the gateway: allow it with `ReadWritePaths={self.home}` "
+                        f"{path} is read-only for the gateway: allow it with `ReadWritePaths={self.home}` "
                         "in its service (`sudo systemctl edit edge-gateway`), or edit it by hand"
                     )
                 return (
-                    f"the gateway may not write {place}: "
-                    f"`sudo chgrp edge-gateway {place}; sudo chmod g+w {place}`, or edit it by hand"
+                    f"the gateway has no write permission for {path}: `sudo chgrp edge-gateway {path}; sudo "
+                    f"chmod g+w {path}`, or edit it by hand"
                 )
-            place /= part
-        return f"{place} is a link to another place: edit it there" if place.is_symlink() else ""
+            path /= part
+        return f"{path} is a symbolic link: edit its target instead" if path.is_symlink() else ""
 
     def text(self, name: str) -> FileText:
-        """One file."""
+        """Return the text of one file, with its secrets masked."""
         data = self.read().get(name)
         if data is None:
-            raise Refused(404, f"there is no file {name:.200}")
+            raise Refused(404, f"no such file: {name:.200}")
         return FileText(name=name, text=self.texts.hide(text_of(data)), digest=digest_of(data))
 
     def wanted(
-        self, texts: Mapping[str, str | None], there: Mapping[str, bytes], *, is_written: bool = False
+        self, texts: Mapping[str, str | None], current: Mapping[str, bytes], *, is_written: bool = False
     ) -> dict[str, bytes | None]:
-        """Files that would differ from those that are there. `is_written`: they are to be written."""
+        """Convert edited texts to file contents, and return those that differ from the current files.
+
+        With `is_written`, also check that the files are writable.
+        """
         size = sum(len(text or "") for text in texts.values())
         if size > CHANGED_BYTES_MAX:
             raise _too_large(" and ".join(list(texts)[:3]), size)
-        known: list[bytes] | None = None
-        found: dict[str, bytes | None] = {}
+        secret_sources: list[bytes] | None = None
+        changed: dict[str, bytes | None] = {}
         for name, text in texts.items():
-            if fault := fault_of_name(name) or (is_written and self.read_only(name)):
-                raise Refused(422, f"{name:.200}: {fault}", field=name[:200])
+            if reason := fault_of_name(name) or (is_written and self.read_only(name)):
+                raise Refused(422, f"{name:.200}: {reason}", field=name[:200])
             data = None
             if text is not None:
-                if "(hidden-" in text and known is None:
-                    known = [*there.values(), *self._earlier()]
-                data = bytes_of(name, self.texts.restore(name, text, known or ()), there.get(name))
-            if data != there.get(name):
-                found[name] = data
-        return found
+                if "(hidden-" in text and secret_sources is None:
+                    secret_sources = [*current.values(), *self._earlier()]
+                data = bytes_of(name, self.texts.restore(name, text, secret_sources or ()), current.get(name))
+            if data != current.get(name):
+                changed[name] = data
+        return changed
 
     def conflicts(
-        self, names: Sequence[str], based_on: Mapping[str, str], there: Mapping[str, bytes]
+        self, names: Sequence[str], based_on: Mapping[str, str], current: Mapping[str, bytes]
     ) -> list[Conflict]:
-        """Files that are not as they were when somebody began to edit them."""
+        """Return the files that have changed since the user began to edit them."""
         return [
             Conflict(
                 name=name,
-                text=self.texts.hide(text_of(there[name])) if name in there else None,
-                digest=digest_of(there.get(name)),
+                text=self.texts.hide(text_of(current[name])) if name in current else None,
+                digest=digest_of(current.get(name)),
             )
             for name in names
-            if based_on.get(name, "") != digest_of(there.get(name))
+            if based_on.get(name, "") != digest_of(current.get(name))
         ]
 
-    def versions(self, name: str, mine: str, based_on: str) -> Versions:
-        """Yours beside the one that is there now, compared with the one that you began with."""
-        there = self.read()
+    def versions(self, name: str, my_text: str, based_on: str) -> Versions:
+        """Return the three-way merge of the user's text and the current file, based on the version with the
+        digest `based_on`.
+        """
+        current = self.read()
         revisions = self.revisions.listed()
-        earlier = (self.revisions.files(one.number) or {} for one in revisions if based_on)
-        base = next((one.get(name) for one in earlier if digest_of(one.get(name)) == based_on), None)
-        theirs = there.get(name)
-        is_newest = bool(revisions) and revisions[0].digest == digest_of_all(there)
+        earlier = (self.revisions.files(revision.number) or {} for revision in revisions if based_on)
+        base = next(
+            (
+                revision_files.get(name)
+                for revision_files in earlier
+                if digest_of(revision_files.get(name)) == based_on
+            ),
+            None,
+        )
+        their_data = current.get(name)
+        is_newest = bool(revisions) and revisions[0].digest == digest_of_all(current)
         return Versions(
             name=name,
-            theirs=None if theirs is None else self._shown(theirs),
-            digest=digest_of(theirs),
+            theirs=None if their_data is None else self._shown(their_data),
+            digest=digest_of(their_data),
             by=revisions[0].by if is_newest else "",
             has_base=base is not None,
             pieces=tuple(
-                merged(None if base is None else self._shown(base), mine, self._shown(theirs or b""))
+                merged(None if base is None else self._shown(base), my_text, self._shown(their_data or b""))
             ),
         )
 
     def secrets_of(self, revision: int) -> dict[str, bytes | None]:
-        """Those that are others now, as they were then: by the path of their file."""
+        """Return a revision's values of the secrets that have changed since, by file path."""
         earlier, now = self.revisions.secrets(revision), self.revisions.secrets_now()
         if earlier is None:
             return {}
@@ -195,31 +207,33 @@ class ConfigurationFiles:
         return {str(self.secrets / name): earlier.get(name) for name in names}
 
     def _shown(self, data: bytes) -> str:
-        """As the editor has it."""
+        """Return a file's text as the editor shows it, with secrets masked and LF line endings."""
         return self.texts.hide(text_of(data)).replace("\r\n", "\n")
 
     def _earlier(self) -> list[bytes]:
-        """Files of before, where a secret may still stand."""
+        """Return the files of the latest revisions, which may still contain a secret."""
         newest = self.revisions.listed()[:5]
-        return [data for one in newest for data in (self.revisions.files(one.number) or {}).values()]
+        return [
+            data for revision in newest for data in (self.revisions.files(revision.number) or {}).values()
+        ]
 
 
-def _too_large(what: str, size: int) -> Refused:
+def _too_large(names: str, size: int) -> Refused:
     expected = f"at most {CHANGED_BYTES_MAX / 1e6:g} MB"
-    how = "split it into files that `include` names, or edit it on the machine"
+    advice = "split it into files listed under `include`, or edit it on the machine"
     return Refused(
-        413, f"{what:.200}: found {size / 1e6:.1f} MB, expected {expected}: {how}", expected=expected
+        413, f"{names:.200}: found {size / 1e6:.1f} MB, expected {expected}: {advice}", expected=expected
     )
 
 
 def _key(filesystem: FileSystem, path: Path) -> bytes:
     file = WholeFile(filesystem, path)
-    found = file.read()
-    if found is None:
+    key = file.read()
+    if key is None:
         try:
             filesystem.make_directory(path.parent)
         except OSError as error:
             raise StorageError(f"{path.parent}: {error.strerror or error}") from error
-        found = secrets.token_bytes(32)
-        file.write(found)
-    return found
+        key = secrets.token_bytes(32)
+        file.write(key)
+    return key

@@ -1,4 +1,4 @@
-"""Final steps after a change is kept, for every source of changes."""
+"""Final steps after a change is confirmed, for every source of changes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from gateway.disk.state_directory import configuration_change
 
 
 def drafts_of(filesystem: FileSystem, state: Path) -> Drafts:
-    """Return the users' drafts."""
+    """Return the store of the users' drafts."""
     return Drafts(filesystem, configuration_change(state).with_name("drafts"))
 
 

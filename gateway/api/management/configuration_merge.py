@@ -1,4 +1,4 @@
-"""Two people changed one text: what both made of it, and where one of them has to give way."""
+"""Three-way merge of two concurrent edits of a text, identifying the conflicts."""
 
 from __future__ import annotations
 
@@ -8,15 +8,18 @@ from typing import Final, Literal
 
 import msgspec
 
-COMPARED_MAX: Final = 3_000  # lines between the first and the last that differ: more are one difference
+# maximum lines between the first and last difference; a larger range counts as one difference
+COMPARED_MAX: Final = 3_000
 
 Kind = Literal["same", "mine", "theirs", "both", "conflict"]
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True):
-    """Neighbouring lines: from `mine_first` up to, not with, `mine_end` of the one text, and of the other.
+    """A range of lines in both texts: from `mine_first` up to but excluding `mine_end`, and likewise for
+    theirs.
 
-    `mine`, `theirs`: only this side changed them. `both`: both made the same of them.
+    The kinds `mine` and `theirs` mean that only that side changed the lines. `both` means that both made the
+    same change.
     """
 
     kind: Kind
@@ -26,50 +29,57 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
     theirs_end: int
 
 
-def merged(base: str | None, mine: str, theirs: str) -> list[Piece]:
-    """`base`: from which both began; None where it is not known: each difference is a conflict then."""
-    ours, others = mine.split("\n"), theirs.split("\n")
+def merged(base: str | None, my_text: str, their_text: str) -> list[Piece]:
+    """Compare two edited texts with their common `base`.
+
+    If `base` is None, every difference is a conflict.
+    """
+    my_lines, their_lines = my_text.split("\n"), their_text.split("\n")
     if base is None:
-        return _without_base(ours, others)
+        return _without_base(my_lines, their_lines)
     old = base.split("\n")
-    pieces: list[Piece] = []
+    ranges: list[Piece] = []
     at = a = b = 0
-    for first, end, a_first, b_first in _unchanged(old, ours, others):
+    for first, end, a_first, b_first in _unchanged(old, my_lines, their_lines):
         if a < a_first or b < b_first or at < first:
-            kind = _kind(old[at:first], ours[a:a_first], others[b:b_first])
-            pieces.append(Piece(kind, a, a_first, b, b_first))
+            kind = _kind(old[at:first], my_lines[a:a_first], their_lines[b:b_first])
+            ranges.append(Piece(kind, a, a_first, b, b_first))
         at, a, b = end, a_first + end - first, b_first + end - first
         if first < end:
-            pieces.append(Piece("same", a_first, a, b_first, b))
-    return pieces
+            ranges.append(Piece("same", a_first, a, b_first, b))
+    return ranges
 
 
-def _kind(old: list[str], mine: list[str], theirs: list[str]) -> Kind:
-    if mine == theirs:
+def _kind(old: list[str], my_lines: list[str], their_lines: list[str]) -> Kind:
+    if my_lines == their_lines:
         return "both"
-    if mine == old:
+    if my_lines == old:
         return "theirs"
-    return "mine" if theirs == old else "conflict"
+    return "mine" if their_lines == old else "conflict"
 
 
-def _without_base(mine: list[str], theirs: list[str]) -> list[Piece]:
-    pieces: list[Piece] = []
+def _without_base(my_lines: list[str], their_lines: list[str]) -> list[Piece]:
+    ranges: list[Piece] = []
     a = b = 0
-    for a_first, b_first, count in _matches(mine, theirs):
+    for a_first, b_first, count in _matches(my_lines, their_lines):
         if a < a_first or b < b_first:
-            pieces.append(Piece("conflict", a, a_first, b, b_first))
+            ranges.append(Piece("conflict", a, a_first, b, b_first))
         a, b = a_first + count, b_first + count
         if count:
-            pieces.append(Piece("same", a_first, a, b_first, b))
-    return pieces
+            ranges.append(Piece("same", a_first, a, b_first, b))
+    return ranges
 
 
-def _unchanged(old: list[str], mine: list[str], theirs: list[str]) -> Iterator[tuple[int, int, int, int]]:
-    """Lines of the old text that both left: first, end, where they are in `mine` and in `theirs`."""
-    ours, others = _matches(old, mine), _matches(old, theirs)
+def _unchanged(
+    old: list[str], my_lines: list[str], their_lines: list[str]
+) -> Iterator[tuple[int, int, int, int]]:
+    """Yield the ranges of old lines that neither side changed, as (first, end, start in my text, start in
+    their text).
+    """
+    my_matches, their_matches = _matches(old, my_lines), _matches(old, their_lines)
     i = j = 0
-    while i < len(ours) and j < len(others):
-        (a_old, a, a_count), (b_old, b, b_count) = ours[i], others[j]
+    while i < len(my_matches) and j < len(their_matches):
+        (a_old, a, a_count), (b_old, b, b_count) = my_matches[i], their_matches[j]
         first, end = max(a_old, b_old), min(a_old + a_count, b_old + b_count)
         if first < end:
             yield first, end, a + first - a_old, b + first - b_old
@@ -77,22 +87,24 @@ def _unchanged(old: list[str], mine: list[str], theirs: list[str]) -> Iterator[t
             i += 1
         else:
             j += 1
-    yield len(old), len(old), len(mine), len(theirs)
+    yield len(old), len(old), len(my_lines), len(their_lines)
 
 
-def _matches(one: Sequence[str], other: Sequence[str]) -> list[tuple[int, int, int]]:
-    """As `SequenceMatcher.get_matching_blocks`, which takes too long where equal ends are compared too."""
+def _matches(lines: Sequence[str], other: Sequence[str]) -> list[tuple[int, int, int]]:
+    """Return matching blocks like `SequenceMatcher.get_matching_blocks`, but skip the common prefix and
+    suffix for speed.
+    """
     start = end = 0
-    shorter = min(len(one), len(other))
-    while start < shorter and one[start] == other[start]:
+    shorter = min(len(lines), len(other))
+    while start < shorter and lines[start] == other[start]:
         start += 1
-    while end < shorter - start and one[-1 - end] == other[-1 - end]:
+    while end < shorter - start and lines[-1 - end] == other[-1 - end]:
         end += 1
-    found = [(0, 0, start)] if start else []
-    middle, between = one[start : len(one) - end], other[start : len(other) - end]
+    matches = [(0, 0, start)] if start else []
+    middle, between = lines[start : len(lines) - end], other[start : len(other) - end]
     if max(len(middle), len(between)) <= COMPARED_MAX:
         blocks = SequenceMatcher(None, middle, between, autojunk=False).get_matching_blocks()
-        found += [(start + a, start + b, count) for a, b, count in blocks if count]
+        matches += [(start + a, start + b, count) for a, b, count in blocks if count]
     if end:
-        found.append((len(one) - end, len(other) - end, end))
-    return [*found, (len(one), len(other), 0)]
+        matches.append((len(lines) - end, len(other) - end, end))
+    return [*matches, (len(lines), len(other), 0)]

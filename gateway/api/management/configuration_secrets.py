@@ -1,4 +1,7 @@
-"""`/config/secrets`: what the configuration names as `credential:NAME` can be set here, and never be read."""
+"""`/config/secrets`: sets the secrets that the configuration references as `credential:NAME`.
+
+They can never be read back.
+"""
 
 from __future__ import annotations
 
@@ -21,10 +24,10 @@ BYTES_MAX: Final = 100_000
 
 
 class SecretView(msgspec.Struct, frozen=True, kw_only=True):
-    """One secret: not what it is."""
+    """The metadata of a secret, without its value."""
 
     name: str
-    source: Literal["console", "machine"]  # machine: root put it there, and only root changes it
+    source: Literal["console", "machine"]  # machine: provided by root, and only root can change it
     changed_ms: int
 
 
@@ -37,33 +40,39 @@ class NewSecret(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SecretsResource:
-    """Secrets that were set here lie in the state, which only the gateway's user can read."""
+    """The routes for secrets.
+
+    They are stored in the state directory, which only the gateway's user can read.
+    """
 
     def __init__(
         self,
-        home: Path,
+        config_dir: Path,
         state: Path,
         *,
         worker: Worker,
         take_over: Callable[[Caller, str, bytes | None], Awaitable[None]],
         environ: Mapping[str, str] = os.environ,
     ) -> None:
-        """`home`: of the configuration. `take_over(caller, name, value)` also audits; None deletes."""
-        self._home: Final = home
+        """The first argument is the configuration directory.
+
+        `take_over(caller, name, value)` applies and audits a change; a value of None deletes the secret.
+        """
+        self._home: Final = config_dir
         self._own: Final = state / FOLDER
         self._worker: Final = worker
         self._take_over: Final = take_over
         self._environ: Final = environ
 
     def routes(self) -> tuple[Route, ...]:
-        """Of secrets."""
+        """Return the routes for secrets."""
         return (
             Route(
                 method="GET",
                 path="/config/secrets",
                 role=Role.ENGINEER,
                 handle=self._list,
-                summary="Names of secrets, never what they are.",
+                summary="List the names of secrets, never their values.",
                 gives=list[SecretView],
             ),
             Route(
@@ -71,7 +80,7 @@ class SecretsResource:
                 path="/config/secrets/{name}",
                 role=Role.ENGINEER,
                 handle=self._set,
-                summary="Set a secret. If connections stay down with it, the one of before comes back.",
+                summary="Set a secret. If connections stay down with it, the previous value is restored.",
                 body=NewSecret,
             ),
             Route(
@@ -79,24 +88,24 @@ class SecretsResource:
                 path="/config/secrets/{name}",
                 role=Role.ENGINEER,
                 handle=self._delete,
-                summary="Forget a secret.",
+                summary="Delete a secret.",
             ),
         )
 
     async def _list(self, _request: Request) -> Answer:
-        def look() -> list[SecretView]:
+        def list_secrets() -> list[SecretView]:
             return [*self._of_machine(), *self._views(self._own, "console")]
 
-        return answer(await self._worker.run(look))
+        return answer(await self._worker.run(list_secrets))
 
     def _of_machine(self) -> list[SecretView]:
-        given = self._environ.get("CREDENTIALS_DIRECTORY")
-        return self._views(Path(given) if given else self._home / FOLDER, "machine")
+        credentials_dir = self._environ.get("CREDENTIALS_DIRECTORY")
+        return self._views(Path(credentials_dir) if credentials_dir else self._home / FOLDER, "machine")
 
     def _views(self, folder: Path, source: Literal["console", "machine"]) -> list[SecretView]:
         try:
             files = sorted(path for path in folder.iterdir() if path.is_file() and path.suffix != UNFINISHED)
-        except OSError:  # there is none, or it is not for us
+        except OSError:  # the folder does not exist or is not readable
             return []
         return [
             SecretView(
@@ -121,14 +130,14 @@ class SecretsResource:
     async def _delete(self, request: Request) -> Answer:
         name = request.variables["name"]
         if not is_credential_name(name) or not (self._own / name).is_file():
-            raise Refused(404, f"no secret {name:.100} was set here")
+            raise Refused(404, f"no secret {name:.100} was set in the console")
         await self._change(request.caller, name, None)
         return Answer(204, b"")
 
     def _refuse_of_machine(self, name: str) -> None:
         if os.access(credential_path(name, self._home, self._environ), os.F_OK):
-            place = self._home / FOLDER / name
-            raise Refused(409, f"{name} comes from {place}, which root changes: delete it there first")
+            path = self._home / FOLDER / name
+            raise Refused(409, f"{name} comes from {path}, which only root can change: delete it there first")
 
     async def _change(self, caller: Caller, name: str, value: bytes | None) -> None:
         try:

@@ -1,4 +1,4 @@
-"""The parts of `/config`, put together for one gateway."""
+"""Assembles the `/config` resource for a running gateway."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ def configuration_resource(
     worker: Worker,
     log: AccessLog,
 ) -> ConfigurationResource:
-    """`files()` is called in the thread of `worker`. `log`: the audit."""
+    """Build the `/config` resource.
+
+    `files()` is called in the thread of `worker`, and `log` is the audit log.
+    """
     configuration, state = ports.host(Configuration), ports.state
     transaction = configuration.transaction()
 
@@ -59,9 +62,9 @@ def configuration_resource(
 
 @cache
 def _schema() -> bytes:
-    """Beside the sources, or where the package carries it."""
+    """Return the compact JSON Schema, from the source tree or the installed package."""
     package = Path(gateway.__file__).parent
-    for place in (package.parent / SCHEMA, package / "share" / SCHEMA):
-        if place.is_file():
-            return small_schema(place.read_bytes())
-    raise StorageError(f"{SCHEMA} is missing in this installation")
+    for path in (package.parent / SCHEMA, package / "share" / SCHEMA):
+        if path.is_file():
+            return small_schema(path.read_bytes())
+    raise StorageError(f"{SCHEMA} is missing from this installation")

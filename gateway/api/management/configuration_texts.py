@@ -1,4 +1,4 @@
-"""Files of the configuration as texts for people, and back: encoding, line ends and secrets stay."""
+"""Converts configuration files to editable text and back, preserving encoding, line endings and secrets."""
 
 from __future__ import annotations
 
@@ -13,22 +13,22 @@ from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
 
 _MARK: Final = b"\xef\xbb\xbf"
-_LINES_COMPARED_MAX: Final = 2_000  # where a file has both kinds of line ends: more take too long
+_LINES_COMPARED_MAX: Final = 2_000  # for files with mixed line endings; comparing more lines takes too long
 
 
 def digest_of(data: bytes | None) -> str:
-    """By which versions of a file are told apart; empty for none."""
+    """Return a short digest that identifies a file's version, or an empty string for None."""
     return "" if data is None else hashlib.sha256(data).hexdigest()[:16]
 
 
 def digest_of_all(files: Mapping[str, bytes]) -> str:
-    """Of a whole configuration."""
+    """Return the digest of all files of a configuration."""
     lines = [f"{name}\0{digest_of(data)}" for name, data in sorted(files.items())]
     return digest_of("\n".join(lines).encode())
 
 
 def text_of(data: bytes) -> str:
-    """Latin-1 where it is no UTF-8: every byte can be given back then."""
+    """Decode a file as UTF-8, falling back to Latin-1, which preserves every byte."""
     try:
         return data.removeprefix(_MARK).decode()
     except UnicodeDecodeError:
@@ -36,7 +36,7 @@ def text_of(data: bytes) -> str:
 
 
 def bytes_of(name: str, text: str, before: bytes | None) -> bytes:
-    """The text as a file: in the encoding of the one before, and with its line ends. Raises `Refused`."""
+    """Encode text with the encoding and line endings of the file's previous content. Raises `Refused`."""
     if before is None:
         return text.encode()
     try:
@@ -53,42 +53,43 @@ def bytes_of(name: str, text: str, before: bytes | None) -> bytes:
         line = text.count("\n", 0, error.start) + 1
         raise Refused(
             422,
-            f"{name}:{line}: found {text[error.start]!r}, which this file, in Latin-1, cannot hold: "
-            "save it as UTF-8 first",
+            f"{name}:{line}: found {text[error.start]!r}, which this Latin-1 file cannot represent: save it "
+            "as UTF-8 first",
         ) from None
 
 
 def _with_line_ends(text: str, before: str) -> str:
-    """Browsers know one kind of line end. Each line that was there keeps its own."""
+    """Restore the original line endings, which browsers normalise. Each unchanged line keeps its own."""
     old = re.findall(r"[^\n]*\n|[^\n]+", before)
     new = re.findall(r"[^\n]*\n|[^\n]+", text)
-    plain = [line.replace("\r\n", "\n") for line in old]
+    normalised = [line.replace("\r\n", "\n") for line in old]
     usual = "\r\n" if before.count("\r\n") * 2 >= before.count("\n") else "\n"
     if before.count("\r\n") == before.count("\n"):
         return text.replace("\n", usual)
     start = 0
-    while start < min(len(plain), len(new)) and plain[start] == new[start]:
+    while start < min(len(normalised), len(new)) and normalised[start] == new[start]:
         start += 1
     end = 0
-    while end < min(len(plain), len(new)) - start and plain[-1 - end] == new[-1 - end]:
+    while end < min(len(normalised), len(new)) - start and normalised[-1 - end] == new[-1 - end]:
         end += 1
     middle = new[start : len(new) - end]
-    made = [line.replace("\n", usual) for line in middle]
-    between = plain[start : len(plain) - end]
+    restored = [line.replace("\n", usual) for line in middle]
+    between = normalised[start : len(normalised) - end]
     if max(len(middle), len(between)) <= _LINES_COMPARED_MAX:
         for first, second, count in SequenceMatcher(
             None, between, middle, autojunk=False
         ).get_matching_blocks():
-            made[second : second + count] = old[start + first : start + first + count]
-    return "".join([*old[:start], *made, *(old[len(old) - end :] if end else ())])
+            restored[second : second + count] = old[start + first : start + first + count]
+    return "".join([*old[:start], *restored, *(old[len(old) - end :] if end else ())])
 
 
 class Secrets:
-    """Hides the secrets of a file in the editor, and puts them back when the text is saved."""
+    """Masks the secrets of a file for the editor, and restores them when the text is saved."""
 
     def __init__(self, key: bytes) -> None:
-        """`key`: known to this gateway alone."""
-        from gateway.config.secret_placeholders import SecretPlaceholders  # it imports every section's model
+        """`key` must be known only to this gateway."""
+        # imported lazily, as it imports every section's model
+        from gateway.config.secret_placeholders import SecretPlaceholders
 
         self._placeholders: Final = SecretPlaceholders(key, kinds())
 
@@ -96,9 +97,9 @@ class Secrets:
         """Return the text with placeholders for its secrets."""
         return self._placeholders.hide(text)
 
-    def restore(self, name: str, text: str, known: Iterable[bytes]) -> str:
-        """Return the text with its secrets, which are in one of the files `known`. Raises `Refused`."""
+    def restore(self, name: str, text: str, source_files: Iterable[bytes]) -> str:
+        """Return the text with its secrets restored from the given files. Raises `Refused`."""
         try:
-            return self._placeholders.restore(name, text, map(text_of, known))
+            return self._placeholders.restore(name, text, map(text_of, source_files))
         except ConfigError as error:
             raise Refused(422, str(error)) from error

@@ -1,4 +1,4 @@
-"""`/scan` and `/import`: jobs that find devices and tags. What they found is a draft for the editor."""
+"""`/scan` and `/import`: jobs that discover devices and tags. Their result is a draft for the editor."""
 
 from __future__ import annotations
 
@@ -30,29 +30,34 @@ SCAN, IMPORT = "scan", "import"
 
 
 class Scan(msgspec.Struct, frozen=True, kw_only=True):
-    """Of a link of the configuration, or with `driver` and options that say where a device is."""
+    """A scan request: either a `link` of the configuration, or a `driver` with options that give the device's
+    address.
+    """
 
     link: str = ""
     driver: str = ""
-    options: dict[str, str | list[str]] = {}  # as `GET /discovery` lists them
+    options: dict[str, str | list[str]] = {}  # as listed by `GET /discovery`
 
 
 class Import(msgspec.Struct, frozen=True, kw_only=True):
-    """The file is the body of the request; for a format that asks a device, the password of `user`."""
+    """An import request.
+
+    The request body is the file or, for a format that reads from a device, the password of `user`.
+    """
 
     format: str
-    file: str = ""  # its name; for a format that asks a device: its address
+    file: str = ""  # the file name or, for a format that reads from a device, its address
     option: list[str] = []  # `sheet=Values`
 
 
 class EditedTexts(msgspec.Struct, frozen=True, kw_only=True):
-    """Files as they stand in the editor, where they are not as on disk."""
+    """The editor's text of the files that differ from those on disk."""
 
     files: dict[str, str | None] = {}
 
 
 class DiscoveryResource:
-    """What comes of a scan is never taken over by itself."""
+    """The routes for scans and imports. Their results are never applied automatically."""
 
     def __init__(
         self,
@@ -64,7 +69,7 @@ class DiscoveryResource:
         worker: Worker,
         log: AccessLog,
     ) -> None:
-        """`driver_of(link)`: None where there is none of that name. `files()` is called in the thread."""
+        """`driver_of(link)` returns None for an unknown link. `files()` is called in the worker thread."""
         self._jobs: Final = jobs
         self._home: Final = home
         self._driver_of: Final = driver_of
@@ -74,14 +79,14 @@ class DiscoveryResource:
         self._known: asyncio.Task[Discovery] | None = None
 
     def routes(self) -> tuple[Route, ...]:
-        """Of both."""
+        """Return the scan and import routes."""
         return (
             Route(
                 method="GET",
                 path="/discovery",
                 role=Role.ENGINEER,
                 handle=self._list,
-                summary="What can be scanned and imported, with which options.",
+                summary="List the available scanners and import formats, with their options.",
                 gives=Discovery,
             ),
             Route(
@@ -89,7 +94,8 @@ class DiscoveryResource:
                 path="/scan",
                 role=Role.ENGINEER,
                 handle=self._scan,
-                summary="Find devices and their addresses, without writing anything to them. 202: a job.",
+                summary="Find devices and their addresses, without writing anything to them. Returns 202 "
+                "with a job.",
                 body=Scan,
                 gives=JobView,
             ),
@@ -98,7 +104,8 @@ class DiscoveryResource:
                 path="/import",
                 role=Role.ENGINEER,
                 handle=self._import,
-                summary="Convert a register list or a configuration of another program. 202: a job.",
+                summary="Convert a register list or a configuration from another program. Returns 202 "
+                "with a job.",
                 query=Import,
                 gives=JobView,
             ),
@@ -107,7 +114,7 @@ class DiscoveryResource:
                 path="/jobs/{id}/draft",
                 role=Role.ENGINEER,
                 handle=self._draft,
-                summary="Files of the configuration with what a job has found. Nothing is written.",
+                summary="Get the configuration files with a job's results merged in. Nothing is written.",
                 body=EditedTexts,
                 gives=Joined,
             ),
@@ -117,33 +124,33 @@ class DiscoveryResource:
         return answer(await self._discovery())
 
     async def _discovery(self) -> Discovery:
-        """Asked for once."""
+        """Return the available scanners and import formats. A successful result is cached."""
         if self._known is None or (self._known.done() and self._known.exception() is not None):
             self._known = asyncio.create_task(_ask_for_discovery())
         return await asyncio.shield(self._known)
 
     async def _scan(self, request: Request) -> Answer:
-        asked = request.json(Scan)
-        driver = self._driver_of(asked.link) if asked.link else asked.driver
+        scan = request.json(Scan)
+        driver = self._driver_of(scan.link) if scan.link else scan.driver
         if driver is None:
-            raise Refused(404, f"there is no link {asked.link:.100}", field="link", found=asked.link[:100])
+            raise Refused(404, f"unknown link {scan.link:.100}", field="link", found=scan.link[:100])
         tool = _tool((await self._discovery()).scans, driver, "driver")
-        where = {option.name for option in tool.options if option.says_where}
-        given = where & asked.options.keys()
-        if bool(asked.link) == bool(given):
+        address_options = {option.name for option in tool.options if option.says_where}
+        given_address_options = address_options & scan.options.keys()
+        if bool(scan.link) == bool(given_address_options):
             raise Refused(
                 400,
-                "name a link, or say with these options where the device is"
-                if given
-                else "name what to scan",
+                "specify either a link or the device's address options, not both"
+                if given_address_options
+                else "specify what to scan",
                 field="link",
-                expected=f"a link, or {' or '.join(sorted(where))}",
+                expected=f"a link, or {' or '.join(sorted(address_options))}",
             )
-        options = _words(tool, asked.options)
-        place = [str(self._home.absolute()), asked.link] if asked.link else []
-        about = asked.link or _address_in(options)
+        options = _words(tool, scan.options)
+        link_arguments = [str(self._home.absolute()), scan.link] if scan.link else []
+        about = scan.link or _address_in(options)
         if not about:
-            raise Refused(400, "say where the device is", field="options", expected="host or port")
+            raise Refused(400, "specify the device's address", field="options", expected="host or port")
         folder = await self._worker.run(self._jobs.new_folder)
         (folder / DRAFT).mkdir()
         out = f"--out={folder / DRAFT / 'gateway.yaml'}"
@@ -151,7 +158,7 @@ class DiscoveryResource:
         job = self._jobs.start(
             SCAN,
             request.caller.name,
-            ["scan", driver, *options, out, "--", *place],
+            ["scan", driver, *options, out, "--", *link_arguments],
             about=about,
             role=Role.ENGINEER,
             folder=folder,
@@ -159,10 +166,10 @@ class DiscoveryResource:
         return answer(job.view(), 202)
 
     async def _import(self, request: Request) -> Answer:
-        asked = request.fields(Import)
-        tool = _tool((await self._discovery()).imports, asked.format, "format")
-        options = _words(tool, dict(_pairs(asked.option)))
-        if not asked.file or not (request.body or tool.asks_device):
+        query = request.fields(Import)
+        tool = _tool((await self._discovery()).imports, query.format, "format")
+        options = _words(tool, dict(_pairs(query.option)))
+        if not query.file or not (request.body or tool.asks_device):
             raise Refused(
                 400,
                 f"{tool.name} is read from a device: its address is `file`"
@@ -170,23 +177,23 @@ class DiscoveryResource:
                 else "expected the file as the body of the request, and its name as `file`",
                 field="file",
             )
-        name = _NOT_IN_FILES.sub("_", Path(asked.file).name).lstrip(".-")[-100:] or "file"
+        name = _NOT_IN_FILES.sub("_", Path(query.file).name).lstrip(".-")[-100:] or "file"
 
-        def keep() -> Path:
+        def store_upload() -> Path:
             folder = self._jobs.new_folder()
             if not tool.asks_device:
                 (folder / name).write_bytes(request.body)
             return folder
 
-        folder = await self._worker.run(keep)
-        await self._log.change(request.caller, "import", f"{tool.name} {asked.file:.200}")
-        what = asked.file[:_TEXT_MAX] if tool.asks_device else str(folder / name)
+        folder = await self._worker.run(store_upload)
+        await self._log.change(request.caller, "import", f"{tool.name} {query.file:.200}")
+        source = query.file[:_TEXT_MAX] if tool.asks_device else str(folder / name)
         job = self._jobs.start(
             IMPORT,
             request.caller.name,
-            ["import", f"--out={folder / DRAFT}", *options, "--", tool.name, what],
+            ["import", f"--out={folder / DRAFT}", *options, "--", tool.name, source],
             said=request.body.decode(errors="replace") if tool.asks_device else "",
-            about=asked.file[:100],
+            about=query.file[:100],
             role=Role.ENGINEER,
             folder=folder,
         )
@@ -195,25 +202,25 @@ class DiscoveryResource:
     async def _draft(self, request: Request) -> Answer:
         job, edited = self._jobs.find(request), request.json(EditedTexts).files
         if not job.view().has_draft:
-            raise Refused(409, "this job has found nothing for the configuration")
+            raise Refused(409, "this job produced nothing to add to the configuration")
 
         def join() -> Joined:
             files = self._files()
             hide = files.texts.hide
-            there = {name: hide(text_of(data)) for name, data in files.read().items()}
-            there |= {name: text for name, text in edited.items() if text is not None}
-            found = {
+            current = {name: hide(text_of(data)) for name, data in files.read().items()}
+            current |= {name: text for name, text in edited.items() if text is not None}
+            discovered = {
                 path.relative_to(job.draft).as_posix(): path.read_text(encoding="utf-8")
                 for path in sorted(job.draft.rglob("*.yaml"))
             }
             stem = _NOT_IN_FILES.sub("_", Path(job.about).stem if job.what == IMPORT else job.about).strip(
                 ".-_"
             )
-            made = joined(
-                found, there, name=stem or job.what, scanned_link=job.about if job.what == SCAN else ""
+            merged = joined(
+                discovered, current, name=stem or job.what, scanned_link=job.about if job.what == SCAN else ""
             )
-            said = job.lines if job.what == IMPORT else ()  # what was left out, and why
-            return Joined(files=made.files, remarks=(*said, *made.remarks))
+            job_remarks = job.lines if job.what == IMPORT else ()  # what was skipped, and why
+            return Joined(files=merged.files, remarks=(*job_remarks, *merged.remarks))
 
         return answer(await self._worker.run(join))
 
@@ -222,12 +229,12 @@ async def _ask_for_discovery() -> Discovery:
     command = python_command("-m", "gateway.cli.discovery_options", niceness=15)
     child = await run_child(command, stderr=None)
     if child.returncode:
-        raise Refused(503, "the tools of the drivers cannot be listed: the log of the gateway has the reason")
+        raise Refused(503, "cannot list the drivers' tools: see the gateway log for details")
     return msgspec.json.decode(child.stdout, type=Discovery)
 
 
 def _tool(tools: Iterable[Tool], name: str, field: str) -> Tool:
-    names = {one.name: one for one in tools}
+    names = {tool.name: tool for tool in tools}
     if name not in names:
         raise Refused(
             400,
@@ -245,13 +252,16 @@ def _pairs(options: Iterable[str]) -> Iterator[tuple[str, str | list[str]]]:
         yield name, value
 
 
-def _words(tool: Tool, given: Mapping[str, str | list[str]]) -> list[str]:
-    """`--units=1-10` …, each as the tool takes it. Raises `Refused`."""
-    known = {option.name: option for option in tool.options}
-    words: list[str] = []
-    for name, value in given.items():
-        if name not in known:
-            expected = ", ".join(known) or "none"
+def _words(tool: Tool, options: Mapping[str, str | list[str]]) -> list[str]:
+    """Validate options and convert them to the tool's command-line arguments, such as `--units=1-10`.
+
+    Raises `Refused`.
+    """
+    supported = {option.name: option for option in tool.options}
+    arguments: list[str] = []
+    for name, value in options.items():
+        if name not in supported:
+            expected = ", ".join(supported) or "none"
             raise Refused(
                 400,
                 f"found the option {name!r:.100}, expected {expected}",
@@ -259,18 +269,23 @@ def _words(tool: Tool, given: Mapping[str, str | list[str]]) -> list[str]:
                 expected=expected,
             )
         texts = [value] if isinstance(value, str) else value
-        if len(texts) > 1 and not known[name].is_list:
+        if len(texts) > 1 and not supported[name].is_list:
             raise Refused(400, f"{name}: found {len(texts)} values, expected one", field=name)
         for text in texts:
-            _judge(known[name], text)
-            words.append(f"--{name}={text}")
-    return words
+            _judge(supported[name], text)
+            arguments.append(f"--{name}={text}")
+    return arguments
 
 
-def _address_in(words: Iterable[str]) -> str:
-    """Empty where there is none: a serial line's settings alone lead nowhere."""
-    places = (word.partition("=")[2] for word in words if word.startswith(("--host=", "--port=")))
-    return next(filter(None, places), "")
+def _address_in(arguments: Iterable[str]) -> str:
+    """Return the value of `--host` or `--port`, or an empty string.
+
+    Serial settings alone are not an address.
+    """
+    addresses = (
+        argument.partition("=")[2] for argument in arguments if argument.startswith(("--host=", "--port="))
+    )
+    return next(filter(None, addresses), "")
 
 
 def _judge(option: ToolOption, text: str) -> None:
@@ -282,7 +297,7 @@ def _judge(option: ToolOption, text: str) -> None:
         if not (option.low or 0) <= number <= (sys.maxsize if option.high is None else option.high):
             expected = f"a number from {option.low or 0} to {option.high}"
     elif len(text) > _TEXT_MAX or "\0" in text:
-        expected = f"a text of at most {_TEXT_MAX} characters"
+        expected = f"a string of at most {_TEXT_MAX} characters"
     if expected:
         raise Refused(
             400,

@@ -1,6 +1,7 @@
-"""What can be scanned and imported here, with the options of `gateway scan` and `gateway import`.
+"""Types that describe the available scanners and import formats, with the options of `gateway scan` and
+`gateway import`.
 
-`gateway.cli.discovery_options` collects them, in a process of its own.
+`gateway.cli.discovery_options` collects them in a separate process.
 """
 
 from __future__ import annotations
@@ -9,29 +10,29 @@ import msgspec
 
 
 class ToolOption(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One option: `units` is `--units`."""
+    """One command-line option of a tool. The name `units` stands for `--units`."""
 
     name: str
     help: str
-    values: tuple[str, ...] = ()  # one of these; empty: any text
-    low: int | None = None  # of a number
+    values: tuple[str, ...] = ()  # allowed values; empty means any text
+    low: int | None = None  # minimum of a numeric option
     high: int | None = None
     default: str = ""
-    is_list: bool = False  # it may come several times
-    says_where: bool = False  # for a device that no link of the configuration leads to
+    is_list: bool = False  # the option may be repeated
+    says_where: bool = False  # the option gives the address of a device that has no link in the configuration
 
 
 class Tool(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A driver's scan, or a format of files."""
+    """A driver's scanner, or an import format."""
 
     name: str
     note: str = ""
-    asks_device: bool = False  # a format that is read from a device: its address stands for the file
+    asks_device: bool = False  # the format is read from a device, whose address replaces the file name
     options: tuple[ToolOption, ...] = ()
 
 
 class Discovery(msgspec.Struct, frozen=True, kw_only=True):
-    """All of them."""
+    """All available scanners and import formats."""
 
-    scans: tuple[Tool, ...]  # by driver
-    imports: tuple[Tool, ...]  # by format
+    scans: tuple[Tool, ...]  # one per driver
+    imports: tuple[Tool, ...]  # one per format

@@ -1,6 +1,6 @@
-"""What a scan or an import found, added to the configuration: a file of its own, and its `include`.
+"""Adds the result of a scan or import to the configuration, as a new file and an `include` entry for it.
 
-Names that are taken get a number. Nothing is written: the texts are for the editor.
+Names that are already in use get a number. Nothing is written: the texts are for the editor.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from gateway.config.tree import Mapping as Section
 
 FOLDER: Final = "devices"
 _ALL_OF_FOLDER: Final = re.compile(r"(?:\./)?([\w-]+(?:/[\w-]+)*)/\*\.ya?ml")
-_OWN: Final = ("version", "gateway")  # sections that a site has once
+_OWN: Final = ("version", "gateway")  # sections that occur only once in a site
 _NAMED: Final = ("links", "scan", "devices")
 _KEY: Final = re.compile(r"""("[^"]*"|[^:\s]+)(?=:)""")
 _WORD: Final = re.compile(r""""[^"]*"|'[^']*'|[^\s#,}\]]+""")
@@ -27,45 +27,46 @@ _REFERRED: Final = {"links": "link", "scan": "scan"}
 
 
 class Joined(msgspec.Struct, frozen=True, kw_only=True):
-    """Texts of files as they would be."""
+    """The proposed text of the added or changed files."""
 
     files: dict[str, str | None]
     remarks: tuple[str, ...] = ()
 
 
 def joined(
-    found: Mapping[str, str], there: Mapping[str, str], *, name: str, scanned_link: str = ""
+    discovered: Mapping[str, str], current: Mapping[str, str], *, name: str, scanned_link: str = ""
 ) -> Joined:
-    """`found`: as `gateway import --out` writes them. `there`: the configuration. `name`: for the new file.
+    """Merge discovered files, as `gateway import --out` writes them, into the current configuration.
 
-    `scanned_link`: the link that was scanned. Its devices that are configured are left out.
+    `name` is the stem of the new file. `scanned_link` is the link that was scanned; its devices that are
+    already configured are skipped.
     """
     files: dict[str, str | None] = {}
     remarks: list[str] = []
-    for file, text in found.items():
-        if file != MAIN_FILE and there.get(file) != text:  # a device map
-            files[_free(file, there)] = text
-    if MAIN_FILE in found:
-        text = _Addition(found[MAIN_FILE], _names(there), remarks, scanned_link).text()
+    for file, text in discovered.items():
+        if file != MAIN_FILE and current.get(file) != text:  # a device map
+            files[_free(file, current)] = text
+    if MAIN_FILE in discovered:
+        text = _Addition(discovered[MAIN_FILE], _names(current), remarks, scanned_link).text()
         if text:
-            main = there.get(MAIN_FILE, "")
+            main = current.get(MAIN_FILE, "")
             folder = _folder_of(main)
-            place = _free(f"{folder or FOLDER}/{name}.yaml", there)
-            files[place] = text
+            new_file = _free(f"{folder or FOLDER}/{name}.yaml", current)
+            files[new_file] = text
             if not folder:
-                files[MAIN_FILE] = including(main, place)
+                files[MAIN_FILE] = including(main, new_file)
     return Joined(files=files, remarks=tuple(remarks))
 
 
-def _free(file: str, there: Mapping[str, str]) -> str:
+def _free(file: str, current: Mapping[str, str]) -> str:
     stem, number = file.removesuffix(".yaml"), 2
-    while file in there:
+    while file in current:
         file, number = f"{stem}-{number}.yaml", number + 1
     return file
 
 
 def _names(files: Mapping[str, str]) -> dict[str, dict[Key, Any]]:
-    """Section → names in it, and what they have."""
+    """Return the entries of the named sections in all files, as section → name → settings."""
     names: dict[str, dict[Key, Any]] = {section: {} for section in _NAMED}
     for file, text in files.items():
         root, _ = read(text.encode(), file)
@@ -76,114 +77,120 @@ def _names(files: Mapping[str, str]) -> dict[str, dict[Key, Any]]:
 
 
 class _Addition:
-    """The main file of a draft, without what the configuration has already."""
+    """Builds the text of a draft's main file without the entries that the configuration already has."""
 
     def __init__(
-        self, text: str, known: Mapping[str, Mapping[Key, Any]], remarks: list[str], scanned: str
+        self, text: str, existing: Mapping[str, Mapping[Key, Any]], remarks: list[str], scanned: str
     ) -> None:
         self._lines: Final = text.splitlines()
-        self._known: Final = known
+        self._known: Final = existing
         self._remarks: Final = remarks
         self._scanned: Final = scanned
         self._renamed: Final[dict[str, dict[str, str]]] = {section: {} for section in _NAMED}
 
     def text(self) -> str:
-        """Empty where nothing of it is new."""
+        """Return the text of the new file, or an empty string if it has no new devices."""
         root, _ = read("\n".join(self._lines).encode(), MAIN_FILE)
         if not isinstance(root, Section):
             return ""
-        begins = {str(key): place.line - 1 for key, place in root.places.items()}
+        begins = {str(key): position.line - 1 for key, position in root.places.items()}
         ends = dict(zip(begins, [*list(begins.values())[1:], len(self._lines)], strict=True))
-        made = [line for line in self._lines[: min(begins.values(), default=0)] if line.startswith("#")]
+        output = [line for line in self._lines[: min(begins.values(), default=0)] if line.startswith("#")]
         has_devices = False
         for section, node in root.items.items():
             if section in _OWN:
                 continue
             lines = self._lines[begins[str(section)] : ends[str(section)]]
             if section in _NAMED and isinstance(node, Section):
-                kept = list(self._kept(str(section), node, lines, begins[str(section)]))
-                has_devices |= section == "devices" and len(kept) > 1
-                lines = kept if len(kept) > 1 or node.items == {} else []
-            made += ["", *_trimmed(lines)] if lines else []
-        return "\n".join(made) + "\n" if has_devices else ""
+                new_lines = list(self._kept(str(section), node, lines, begins[str(section)]))
+                has_devices |= section == "devices" and len(new_lines) > 1
+                lines = new_lines if len(new_lines) > 1 or node.items == {} else []
+            output += ["", *_trimmed(lines)] if lines else []
+        return "\n".join(output) + "\n" if has_devices else ""
 
     def _kept(self, section: str, node: Section, lines: list[str], first: int) -> Iterator[str]:
-        """Its heading, then every entry that is new."""
-        is_flow = any(place.line - 1 == first for place in node.places.values())
+        """Yield a section's heading, then the lines of each new entry."""
+        is_flow = any(position.line - 1 == first for position in node.places.values())
         names = {key: self._name(section, str(key), plain(child)) for key, child in node.items.items()}
-        if is_flow:  # all in one line
-            left = {name: plain(node.items[key]) for key, name in names.items() if name}
-            if left:
+        if is_flow:  # flow style, all on one line
+            new_entries = {name: plain(node.items[key]) for key, name in names.items() if name}
+            if new_entries:
                 yield f"{section}:"
-                yield from (f"  {scalar(name)}: {flow(value)}" for name, value in left.items())
+                yield from (f"  {scalar(name)}: {flow(value)}" for name, value in new_entries.items())
             return
         yield lines[0]
-        begins = [place.line - 1 - first for place in node.places.values()]
-        for (key, name), begin, end in zip(names.items(), begins, [*begins[1:], len(lines)], strict=True):
+        begins = [position.line - 1 - first for position in node.places.values()]
+        for (key, name), start, end in zip(names.items(), begins, [*begins[1:], len(lines)], strict=True):
             if name:
-                line = lines[begin]
+                line = lines[start]
                 yield line if name == key else _KEY.sub(scalar(name), line, count=1)
-                yield from map(self._referring, lines[begin + 1 : end])
+                yield from map(self._referring, lines[start + 1 : end])
 
     def _name(self, section: str, name: str, value: Any) -> str:
-        """Under which it is written; empty where it is there already."""
-        known = self._known[section]
+        """Return the name under which an entry is written, or an empty string if it already exists."""
+        existing = self._known[section]
         if section == "devices":
             value = (
                 value | {"link": self._renamed["links"].get(value["link"], value["link"])}
                 if "link" in value
                 else value
             )
-            same = _same_device(value, known) if self._scanned else None
+            same = _same_device(value, existing) if self._scanned else None
             if same is not None:
-                self._remarks.append(f"{name} is {same}, which is configured: it is left out")
+                self._remarks.append(f"{name} is already configured as {same} and is skipped")
                 return ""
-        if name not in known:
+        if name not in existing:
             return name
-        if section == "links" and (name == self._scanned or _says(known[name], value)):
+        if section == "links" and (name == self._scanned or _says(existing[name], value)):
             return ""
-        if known[name] == value:
+        if existing[name] == value:
             return ""
-        begin = f"{value['link']}-{name}" if section == "devices" and "link" in value else f"{name}-2"
-        free, number = begin, 3
-        while free in known:
+        preferred = f"{value['link']}-{name}" if section == "devices" and "link" in value else f"{name}-2"
+        free, number = preferred, 3
+        while free in existing:
             free, number = f"{name}-{number}", number + 1
         self._renamed[section][name] = free
         return free
 
     def _referring(self, line: str) -> str:
-        """With the new names of links and scan classes."""
+        """Return the line with references to renamed links and scan classes updated."""
         for section, key in _REFERRED.items():
             for old, new in self._renamed[section].items():
-                found = rf"(?<![\w-]){key}: {re.escape(scalar(old))}(?=[,}}]|$)"
-                line = re.sub(found, f"{key}: {scalar(new)}", line)
+                pattern = rf"(?<![\w-]){key}: {re.escape(scalar(old))}(?=[,}}]|$)"
+                line = re.sub(pattern, f"{key}: {scalar(new)}", line)
         return line
 
 
-def _says(known: object, found: Mapping[str, Any]) -> bool:
-    """All of it, and perhaps more."""
-    return isinstance(known, dict) and all(known.get(key) == value for key, value in found.items())
+def _says(existing: object, discovered: Mapping[str, Any]) -> bool:
+    """Return whether the existing settings include all the discovered ones."""
+    return isinstance(existing, dict) and all(existing.get(key) == value for key, value in discovered.items())
 
 
-def _same_device(found: Mapping[str, Any], known: Mapping[Key, Any]) -> Key | None:
-    """One on the same link whose other keys, its address above all, are the same where both have them."""
-    for name, device in known.items():
+def _same_device(discovered: Mapping[str, Any], existing_devices: Mapping[Key, Any]) -> Key | None:
+    """Return the name of an existing device on the same link whose shared keys, such as its address, are
+    equal.
+    """
+    for name, device in existing_devices.items():
         if isinstance(device, dict):
-            both = (found.keys() & device.keys()) - {"tags"}
-            if "link" in both and len(both) > 1 and all(found[key] == device[key] for key in both):
+            shared_keys = (discovered.keys() & device.keys()) - {"tags"}
+            if (
+                "link" in shared_keys
+                and len(shared_keys) > 1
+                and all(discovered[key] == device[key] for key in shared_keys)
+            ):
                 return name
     return None
 
 
 def _trimmed(lines: Iterable[str]) -> list[str]:
-    found = list(lines)
-    while found and not found[-1].strip():
-        found.pop()
-    return found
+    result = list(lines)
+    while result and not result[-1].strip():
+        result.pop()
+    return result
 
 
 def _folder_of(main: str) -> str:
-    """Whose files the main file includes all."""
+    """Return a folder whose YAML files the main file includes with a wildcard, or an empty string."""
     root, _ = read(main.encode(), MAIN_FILE)
     node = root.items.get("include") if isinstance(root, Section) else None
     items: Iterable[Node] = node.items if isinstance(node, Sequence) else [node] if node is not None else []
@@ -194,27 +201,27 @@ def _folder_of(main: str) -> str:
 
 
 def including(main: str, file: str) -> str:
-    """The main file with one more `include`; everything else stays as it is written."""
+    """Return the main file's text with `file` added to `include`, leaving the rest as it is written."""
     root, _ = read(main.encode(), MAIN_FILE)
-    word, lines = scalar(file), main.splitlines(keepends=True)
+    quoted, lines = scalar(file), main.splitlines(keepends=True)
     if not isinstance(root, Section):
         return main
     node = root.items.get("include")
     if node is None:
         line, column = root.place.line - 1, root.place.column - 1
-        if lines[line][column] == "{":  # all of it in braces, as JSON has it
+        if lines[line][column] == "{":  # the whole file is a flow mapping, as in JSON
             more = ", " if root.items else ""
             return _inserted(lines, line, column + 1, f'"include": ["{file}"]{more}')
-        return f"{main.rstrip()}\n\ninclude: [{word}]\n"
+        return f"{main.rstrip()}\n\ninclude: [{quoted}]\n"
     line, column = node.place.line - 1, node.place.column - 1
     if isinstance(node, Sequence):
         if lines[line][column] == "[":
             return _inserted(lines, line, column + 1, f'"{file}"{", " if node.items else ""}')
-        lines.insert(line, f"{lines[line][:column]}- {word}\n")
+        lines.insert(line, f"{lines[line][:column]}- {quoted}\n")
         return "".join(lines)
     if (match := _WORD.match(lines[line], column)) is None:
         return main
-    lines[line] = f"{lines[line][:column]}[{match[0]}, {word}]{lines[line][match.end() :]}"
+    lines[line] = f"{lines[line][:column]}[{match[0]}, {quoted}]{lines[line][match.end() :]}"
     return "".join(lines)
 
 

@@ -1,4 +1,4 @@
-"""The connection of the console, or of the storage platform, to its gateway: opened again and again."""
+"""The connection from the console or the storage platform to its gateway, with automatic reconnection."""
 
 from __future__ import annotations
 
@@ -37,16 +37,18 @@ _log = logging.getLogger("gateway.link")
 
 AGAIN_S: Final = 1.0
 ANSWER_S: Final = 60.0
-BACKUP_S: Final = 1800.0  # in which it reads one of some gigabytes
-NOTES_MAX: Final = 1000  # for the audit, that wait for the gateway
+BACKUP_S: Final = 1800.0  # time for the gateway to read a backup of several gigabytes
+NOTES_MAX: Final = 1000  # maximum audit entries that are queued while the gateway is unavailable
 
 
 class GatewayGone(GatewayError):
-    """The gateway does not answer now."""
+    """The gateway is not connected or did not respond in time."""
 
 
 class GatewayLink(asyncio.Protocol):
-    """Requests and their answers; what changes of the tags."""
+    """The client side of the management socket, which sends requests and receives responses
+    and tag changes.
+    """
 
     def __init__(
         self,
@@ -57,7 +59,9 @@ class GatewayLink(asyncio.Protocol):
         alarms: Callable[[AlarmTally], None],
         lost: Callable[[], None],
     ) -> None:
-        """`tags(…)`: there are others. `changed(…)`: once a second. `lost()`: nothing comes any more."""
+        """`tags` is called with a new catalogue, `changed` once per second with value changes, and `lost`
+        when the connection ends.
+        """
         self._alarms: Final = alarms
         self._tags: Final = tags
         self._path: Final = path
@@ -73,32 +77,33 @@ class GatewayLink(asyncio.Protocol):
         self._lost_s = -math.inf
         self._is_followed = False
         self.welcome: Welcome | None = None
-        self.settings: Settings | None = None  # of the configuration, as heard last
-        self.told: Callable[[Settings], None] = lambda _: None  # others
-        self.told_storage: Callable[[StorageSettings], None] = lambda _: None  # as `told`
-        self.answer: Callable[[Ask], Awaitable[Reply]] | None = None  # what the gateway asks this program
+        self.settings: Settings | None = None  # the settings most recently received from the gateway
+        self.told: Callable[[Settings], None] = lambda _: None  # called with new settings
+        # called with new storage settings
+        self.told_storage: Callable[[StorageSettings], None] = lambda _: None
+        self.answer: Callable[[Ask], Awaitable[Reply]] | None = None  # handles requests from the gateway
         self._answering: Final[set[asyncio.Task[None]]] = set()
         self._state: ConsoleState | StorageState | None = None
         self._notes: Final[deque[AccessNote]] = deque(maxlen=NOTES_MAX)
-        self.reason = "this program has just started"  # why there is no gateway
+        self.reason = "this program has just started"  # why the gateway is not connected
 
     @property
     def is_up(self) -> bool:
-        """Whether the gateway is there."""
+        """Whether the gateway is connected and has completed the handshake."""
         return self.welcome is not None
 
     def was_lost_within(self, seconds: float) -> bool:
-        """Return whether the gateway is away, and went no longer ago than this."""
+        """Return whether the gateway is disconnected, and the connection was lost less than `seconds` ago."""
         return not self.is_up and time.monotonic() - self._lost_s < seconds
 
     def follow(self, *, is_wanted: bool) -> None:
-        """Whether the gateway is to tell what changes, now and after the next connecting."""
+        """Subscribe to tag changes or unsubscribe. The subscription is renewed after reconnecting."""
         if is_wanted != self._is_followed:
             self._is_followed = is_wanted
             self._send(Follow(is_wanted))
 
     async def run(self) -> None:
-        """Connect, again and again."""
+        """Connect to the gateway and keep reconnecting, until cancelled."""
         loop = asyncio.get_running_loop()
         while True:
             self._closed.clear()
@@ -112,14 +117,14 @@ class GatewayLink(asyncio.Protocol):
             await asyncio.sleep(AGAIN_S)
 
     def tell(self, state: ConsoleState | StorageState) -> None:
-        """How this program is, now and whenever the gateway begins anew."""
+        """Report this program's state to the gateway, now and after each reconnection."""
         self._state = state
         if self.is_up:
             self._send(state)
 
-    def note(self, note: AccessNote) -> None:
-        """For the audit, once the gateway is there."""
-        self._notes.append(note)
+    def note(self, entry: AccessNote) -> None:
+        """Send an audit entry, queueing it until the gateway is connected."""
+        self._notes.append(entry)
         self._send_notes()
 
     def _send_notes(self) -> None:
@@ -142,12 +147,12 @@ class GatewayLink(asyncio.Protocol):
         connected_ns: int = 0,
         within_s: float = ANSWER_S,
     ) -> Reply:
-        """The gateway's answer, whatever it says. Raises `GatewayGone`."""
+        """Send a request and return the gateway's response, whatever its status. Raises `GatewayGone`."""
         if self._transport is None or self.welcome is None:
-            raise GatewayGone(f"the gateway does not answer: {self.reason}")
+            raise GatewayGone(f"the gateway is not responding: {self.reason}")
         self._number += 1
         number = self._number
-        ask = Ask(
+        request = Ask(
             number,
             method,
             path,
@@ -163,12 +168,12 @@ class GatewayLink(asyncio.Protocol):
         )
         future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         self._waiting[number] = future
-        self._transport.write(frame_of(ask))
+        self._transport.write(frame_of(request))
         try:
             async with asyncio.timeout(within_s):
                 return await future
         except TimeoutError as error:
-            raise GatewayGone(f"the gateway has not answered within {within_s:g} s") from error
+            raise GatewayGone(f"the gateway did not respond within {within_s:g} s") from error
         finally:
             if not future.done() or future.cancelled():
                 self._send(GiveUp(number))
@@ -191,10 +196,10 @@ class GatewayLink(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         was_up, self._transport, self.welcome = self.is_up, None, None
-        self._tell("it has closed the connection" if exc is None else str(exc))
+        self._tell("the gateway closed the connection" if exc is None else str(exc))
         for future in self._waiting.values():
             if not future.done():
-                future.set_exception(GatewayGone(f"the gateway is gone: {self.reason}"))
+                future.set_exception(GatewayGone(f"lost the connection to the gateway: {self.reason}"))
         if was_up:
             self.connected.clear()
             self._lost_s = time.monotonic()
@@ -224,7 +229,8 @@ class GatewayLink(asyncio.Protocol):
         elif isinstance(message, Welcome):
             if message.version != VERSION:
                 raise RemoteProtocolError(
-                    f"the gateway speaks version {message.version}, this program {VERSION}: restart both"
+                    f"the gateway uses protocol version {message.version}, this program {VERSION}: "
+                    "restart both"
                 )
             self.welcome = message
             self.connected.set()
@@ -235,11 +241,11 @@ class GatewayLink(asyncio.Protocol):
                 self._send(self._state)
             self._send_notes()
 
-    async def _answer(self, ask: Ask) -> None:
+    async def _answer(self, request: Ask) -> None:
         if self.answer is None:
-            self._send(Reply(ask.number, 503, b"{}"))
+            self._send(Reply(request.number, 503, b"{}"))
         else:
-            self._send(await self.answer(ask))
+            self._send(await self.answer(request))
 
     def _send(self, message: Message) -> None:
         if self._transport is not None:
@@ -248,4 +254,4 @@ class GatewayLink(asyncio.Protocol):
     def _tell(self, reason: str) -> None:
         if reason != self.reason:
             self.reason = reason
-            _log.warning("no gateway", extra={"reason": reason})
+            _log.warning("gateway unavailable", extra={"reason": reason})

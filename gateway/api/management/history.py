@@ -1,4 +1,4 @@
-"""`GET /history`: past values in columns, as charts want them: never more than a screen can show."""
+"""`GET /history`: past values as columns for charts, downsampled to what a screen can show."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from gateway.pipeline.journal.historian import LIMIT_MAX
 from gateway.pipeline.views.history import HistorySource, QuestionError, make_question
 
 TAGS_MAX: Final = 8
-AT_ONCE: Final = 2  # of the four that the historian takes: the others are for programs
+AT_ONCE: Final = 2  # concurrent queries; the historian accepts four, and the others are left for programs
 WAITING_MAX: Final = 50
-SPANS_MAX: Final = 1700  # of all tags together: the answer stays below 60 kB, whatever it is about
-FINE: Final = 20_000  # parts of the whole height: finer than any screen
+SPANS_MAX: Final = 1700  # total for all tags, which keeps every response below 60 kB
+FINE: Final = 20_000  # vertical resolution, in steps of the full range; finer than any screen
 _LATER: Final = (("Retry-After", "2"),)
 _MS: Final = 1_000_000
 _SECOND, _MINUTE, _HOUR, _DAY = 1000, 60_000, 3_600_000, 86_400_000
@@ -39,16 +39,19 @@ _STEPS_MS: Final = (
 
 
 class HistoryQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Of which tags, from when to when; times as `-2h`, `now` or RFC 3339."""
+    """The tags and time range of a chart. Times are `-2h`, `now` or RFC 3339."""
 
     tag: list[str]
     begin: str = msgspec.field(default="-1h", name="from")
     end: str = msgspec.field(default="now", name="to")
-    points: Annotated[int, msgspec.Meta(ge=2, le=2000)] = 600  # about so many for each tag, at most
+    points: Annotated[int, msgspec.Meta(ge=2, le=2000)] = 600  # approximate maximum number of points per tag
 
 
 class Series(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One tag. `low` and `high` have the extremes of each step; null: no good value in it."""
+    """The series of one tag.
+
+    `low` and `high` hold the extremes of each step, or null if it has no good value.
+    """
 
     name: str
     unit: str = ""
@@ -56,11 +59,12 @@ class Series(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     labels: dict[str, str] = {}
     low: list[float | None] = []
     high: list[float | None] = []
-    partly: list[float] = []  # number of a step and which share of it had a good value, where not all had
+    # pairs of step index and share of good values, for steps that are only partly good
+    partly: list[float] = []
 
 
 class HistoryColumns(msgspec.Struct, frozen=True, kw_only=True):
-    """Steps begin at `from` and are `step` long, all in ms."""
+    """The series of a chart. Steps start at `from` and are `step` long, all in ms."""
 
     from_: int = msgspec.field(name="from")
     to: int
@@ -69,7 +73,7 @@ class HistoryColumns(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HistoryResource:
-    """Asks the journal's historian, which works on a thread of its own."""
+    """The route for chart data. It queries the journal's historian, which runs in its own thread."""
 
     def __init__(self, source: HistorySource) -> None:
         self._source: Final = source
@@ -77,14 +81,14 @@ class HistoryResource:
         self._waiting = 0
 
     def routes(self) -> tuple[Route, ...]:
-        """Of past values."""
+        """Return the history route."""
         return (
             Route(
                 method="GET",
                 path="/history",
                 role=Role.VIEWER,
                 handle=self._columns,
-                summary="Past values for charts: lowest and highest of each step.",
+                summary="Get past values for charts: the minimum and maximum of each step.",
                 query=HistoryQuery,
                 gives=HistoryColumns,
             ),
@@ -94,43 +98,44 @@ class HistoryResource:
         query, now_ns = request.fields(HistoryQuery), self._source.wall_ns()
         names = list(dict.fromkeys(query.tag))
         if len(names) > TAGS_MAX or any("*" in name for name in names):
-            raise Refused(400, f"tag: expected {TAGS_MAX} at most, each as device/tag", field="tag")
+            raise Refused(400, f"tag: expected at most {TAGS_MAX}, each as device/tag", field="tag")
         begin_ms, end_ms = (
             _moment(field, text, now_ns) // _MS for field, text in (("from", query.begin), ("to", query.end))
         )
         end_ms = min(end_ms, now_ns // _MS)
         step = step_ms(end_ms - begin_ms, min(query.points, SPANS_MAX // max(1, len(names))))
-        begin_ms -= begin_ms % step  # so that a chart that moves on keeps its steps
-        words = {
+        begin_ms -= begin_ms % step  # align the start, so that a scrolling chart keeps its steps
+        params = {
             "from": rfc3339(begin_ms * _MS),
             "to": rfc3339(end_ms * _MS),
             "every": f"{step}ms",
             "limit": str(LIMIT_MAX),
         }
         try:
-            question = make_question(names, words, now_ns)
+            history_query = make_question(names, params, now_ns)
         except QuestionError as error:
             raise Refused(400, str(error), field=str(error).partition(":")[0]) from None
-        page = await self._ask(question)
+        page = await self._ask(history_query)
         steps = -((begin_ms - end_ms) // step)
         columns = HistoryColumns(
             from_=begin_ms,
             to=end_ms,
             step=step,
-            series=[_series(name, page.rows, begin_ms, step, steps) for name in names],  # type: ignore[arg-type]  # with `every` all are buckets
+            # with `every` all are buckets
+            series=[_series(name, page.rows, begin_ms, step, steps) for name in names],  # type: ignore[arg-type]
         )
         return answer(columns)
 
-    async def _ask(self, question: Question) -> Page:
+    async def _ask(self, history_query: Question) -> Page:
         if self._waiting >= WAITING_MAX:
-            raise Refused(503, f"{WAITING_MAX} charts wait for their past values", headers=_LATER)
+            raise Refused(503, f"too many chart queries are waiting (limit {WAITING_MAX})", headers=_LATER)
         self._waiting += 1
         try:
-            return await self._answer(question)
+            return await self._answer(history_query)
         finally:
             self._waiting -= 1
 
-    async def _answer(self, question: Question) -> Page:
+    async def _answer(self, history_query: Question) -> Page:
         future: asyncio.Future[Page] = asyncio.get_running_loop().create_future()
 
         def done(page: Page) -> None:
@@ -142,19 +147,19 @@ class HistoryResource:
                 future.set_exception(Refused(code, reason))
 
         async with self._turns:
-            give_up = self._source.ask(question, done=done, failed=failed)
-            if give_up is None:  # programs ask, too
-                raise Refused(503, "enough questions about the past are at work", headers=_LATER)
+            cancel_query = self._source.ask(history_query, done=done, failed=failed)
+            if cancel_query is None:  # programs also query the historian
+                raise Refused(503, "too many history queries are running", headers=_LATER)
             try:
                 return await future
             except asyncio.CancelledError:
-                give_up()
+                cancel_query()
                 raise
 
 
 @functools.lru_cache(maxsize=64)
 def step_ms(span_ms: int, count: int) -> int:
-    """The shortest round step with which so many are enough."""
+    """Return the shortest round step that covers the span in at most `count` steps."""
     return next((step for step in _STEPS_MS if span_ms <= step * (count - 1)), _STEPS_MS[-1] * 10)
 
 
@@ -166,20 +171,20 @@ def _moment(field: str, text: str, now_ns: int) -> int:
 
 
 def _series(name: str, rows: Sequence[Bucket], begin_ms: int, step: int, steps: int) -> Series:
-    own = [row for row in rows if row.point.name == name]
-    if not own:
+    tag_rows = [row for row in rows if row.point.name == name]
+    if not tag_rows:
         return Series(name=name)
     low: list[float | None] = [None] * steps
     high: list[float | None] = [None] * steps
     partly: list[float] = []
-    for row in own:
-        place = (row.start_ns // _MS - begin_ms) // step
-        low[place], high[place] = row.minimum, row.maximum
+    for row in tag_rows:
+        index = (row.start_ns // _MS - begin_ms) // step
+        low[index], high[index] = row.minimum, row.maximum
         if 0 < row.good < 0.9995:
-            partly += place, max(0.001, round(row.good, 3))
-    point = own[-1].point
-    known = [number for number in (*low, *high) if number is not None]
-    finest = (max(known) - min(known)) / FINE if known else 0.0
+            partly += index, max(0.001, round(row.good, 3))
+    point = tag_rows[-1].point
+    numbers = [number for number in (*low, *high) if number is not None]
+    finest = (max(numbers) - min(numbers)) / FINE if numbers else 0.0
     return Series(
         name=name,
         unit=point.unit,
@@ -192,7 +197,7 @@ def _series(name: str, rows: Sequence[Bucket], begin_ms: int, step: int, steps: 
 
 
 def _short(numbers: list[float | None], finest: float) -> list[float | None]:
-    """With as many digits as a chart can show."""
+    """Round the numbers to the precision that a chart can show."""
     digits = 6 if finest <= 0 else min(max(math.ceil(-math.log10(finest)), 0), 12)
     return [
         number if number is None or isinstance(number, int) else round(number, digits)

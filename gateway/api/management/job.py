@@ -1,4 +1,4 @@
-"""One job: a process that takes longer than a request, and what people are told of it."""
+"""A job: a process that outlasts a request, and its status as shown to users."""
 
 from __future__ import annotations
 
@@ -17,39 +17,39 @@ DRAFT: Final = "draft"
 
 
 class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
-    """What is in a backup, after all of it was read and found sound."""
+    """The contents of a backup that has been read completely and verified."""
 
     gateway: str
     version: str
     created_ms: int
     files: int
     size: int
-    missing: tuple[str, ...]  # secrets that are not in it
+    missing: tuple[str, ...]  # secrets that the backup does not contain
     lacks_documents: bool
     warnings: tuple[
         str, ...
-    ] = ()  # about access that a restore would give back, and a fleet that is not in it
+    ] = ()  # warnings about access that a restore would re-enable, and about missing fleet data
 
 
 class JobView(msgspec.Struct, frozen=True, kw_only=True):
-    """One job."""
+    """The status of one job."""
 
     id: str
-    what: str  # backup, check (of an uploaded one), restore, scan, import
-    about: str  # of which link, which file
+    what: str  # backup, check (of an uploaded backup), restore, scan, import
+    about: str  # the link or file that the job concerns
     by: str
     state: Literal["running", "done", "failed", "cancelled"]
     begun_ms: int
     ended_ms: int | None
-    lines: tuple[str, ...]  # what it said
-    result: str  # name of the file to load; empty: none
-    size: int  # of it so far
-    has_draft: bool  # it found something for the configuration
-    backup: BackupContents | None  # what is in the one that it has read
+    lines: tuple[str, ...]  # the job's output
+    result: str  # name of the file to download; empty if there is none
+    size: int  # size of the result so far
+    has_draft: bool  # the job produced a draft for the configuration
+    backup: BackupContents | None  # contents of the backup that the job has read
 
 
 class EndedJob(msgspec.Struct, frozen=True, kw_only=True):
-    """One that went on while the gateway began again."""
+    """The stored result of a job that continued across a restart of the gateway."""
 
     id: str
     what: str
@@ -62,35 +62,35 @@ class EndedJob(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Job:
-    """A process."""
+    """A background job that runs as a child process."""
 
     def __init__(
-        self, what: str, by: str, *, about: str, role: Role, begun_ms: int, result: Path | None, folder: Path
+        self, kind: str, by: str, *, about: str, role: Role, begun_ms: int, result: Path | None, folder: Path
     ) -> None:
         self.id: Final = folder.name
-        self.what: Final = what
+        self.what: Final = kind
         self.by: Final = by
         self.about: Final = about
-        self.role: Final = role  # who may stop it
+        self.role: Final = role  # minimum role that may stop the job
         self.begun_ms: Final = begun_ms
         self.ended_ms: int | None = None
         self.result: Final = result
-        self.folder: Final = folder  # for what it reads and writes; it goes with the job
+        self.folder: Final = folder  # working folder, which is deleted with the job
         self.lines: Final[deque[str]] = deque(maxlen=LINES_MAX)
         self.state: Literal["running", "done", "failed", "cancelled"] = "running"
         self.process: asyncio.subprocess.Process | None = None
         self.backup: BackupContents | None = None
-        self.is_final = False  # nobody can stop it any more; the next start of the gateway ends it
+        self.is_final = False  # the job can no longer be stopped; the gateway's next start completes it
 
     @property
     def draft(self) -> Path:
-        """Directory of a configuration that it writes."""
+        """The directory in which the job writes a draft configuration."""
         return self.folder / DRAFT
 
     def view(self) -> JobView:
-        """For people."""
+        """Return the job's status for the API."""
         result = self.result
-        is_there = result is not None and self.state == "done" and result.exists()
+        has_result = result is not None and self.state == "done" and result.exists()
         return JobView(
             id=self.id,
             what=self.what,
@@ -100,7 +100,7 @@ class Job:
             begun_ms=self.begun_ms,
             ended_ms=self.ended_ms,
             lines=tuple(self.lines),
-            result=result.name if is_there and result is not None else "",
+            result=result.name if has_result and result is not None else "",
             size=0 if result is None else _size(result),
             has_draft=self.state == "done" and self.draft.is_dir(),
             backup=self.backup,
@@ -108,7 +108,7 @@ class Job:
 
 
 def _size(path: Path) -> int:
-    for one in (path, path.with_name(f"{path.name}.partial")):
+    for candidate in (path, path.with_name(f"{path.name}.partial")):
         with contextlib.suppress(OSError):
-            return one.stat().st_size
+            return candidate.stat().st_size
     return 0

@@ -1,4 +1,4 @@
-"""What takes longer than a request: a process of its own, with a result, and a way to stop it."""
+"""Runs work that outlasts a request as separate processes, which have a result and can be stopped."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ from gateway.core.tasks import Launch
 
 _log = logging.getLogger("gateway.management")
 
-KEPT_MAX: Final = 10  # jobs that have ended; their results go with them
-PIECE_BYTES: Final = 4 << 20  # of a result, in one answer
-FOUND: Final = "found.json"  # of who reads a backup: `BackupContents`
+KEPT_MAX: Final = 10  # finished jobs to keep; older ones are deleted with their results
+PIECE_BYTES: Final = 4 << 20  # bytes of a result per response
+FOUND: Final = "found.json"  # `BackupContents`, written by a job that reads a backup
 
 
 class JobList(msgspec.Struct, frozen=True, kw_only=True):
-    """Newest first."""
+    """The list of jobs, newest first."""
 
     jobs: list[JobView]
 
@@ -44,7 +44,7 @@ class _From(msgspec.Struct, frozen=True, kw_only=True, rename={"start": "from"})
 
 
 class Jobs:
-    """`/jobs`. One of a kind at a time."""
+    """The job manager and the routes of `/jobs`. Only one job of each kind runs at a time."""
 
     def __init__(
         self,
@@ -55,7 +55,10 @@ class Jobs:
         launch: Launch,
         ended: Path | None = None,
     ) -> None:
-        """`directory`: for results, emptied now: they do not outlive the gateway. `ended`: an `EndedJob`."""
+        """`directory` holds the results and is emptied now, as they do not survive a restart.
+
+        `ended` is the path of a stored `EndedJob`.
+        """
         self._worker: Final = worker
         self.directory: Final = directory.absolute()
         self._clock: Final = clock
@@ -66,14 +69,14 @@ class Jobs:
             self._remember(ended)
 
     def routes(self) -> tuple[Route, ...]:
-        """Of jobs."""
+        """Return the job routes."""
         return (
             Route(
                 method="GET",
                 path="/jobs",
                 role=Role.ENGINEER,
                 handle=self._list,
-                summary="What runs, and what ran last.",
+                summary="List the running and recent jobs.",
                 gives=JobList,
             ),
             Route(
@@ -81,7 +84,7 @@ class Jobs:
                 path="/jobs/{id}",
                 role=Role.ENGINEER,
                 handle=self._show,
-                summary="How far a job is.",
+                summary="Get a job's progress.",
                 gives=JobView,
             ),
             Route(
@@ -89,23 +92,23 @@ class Jobs:
                 path="/jobs/{id}",
                 role=Role.ENGINEER,
                 handle=self._cancel,
-                summary="Stop a job, or forget it.",
+                summary="Stop a running job, or delete a finished one.",
             ),
             Route(
                 method="GET",
                 path="/jobs/{id}/result",
                 role=Role.ADMINISTRATOR,
                 handle=self._load,
-                summary="The file that a job has made.",
+                summary="Download the file that a job has produced.",
                 query=_From,
             ),
         )
 
     def start(
         self,
-        what: str,
+        kind: str,
         by: str,
-        words: Sequence[str],
+        arguments: Sequence[str],
         *,
         about: str = "",
         role: Role = Role.ADMINISTRATOR,
@@ -116,63 +119,66 @@ class Jobs:
         module: str = "gateway.cli.main",
         then: Callable[[Job], Awaitable[None]] | None = None,
     ) -> Job:
-        """Run `gateway WORDS…`, behind everything else that this machine does. `module`: another program.
+        """Start a job that runs `gateway` with the given arguments at low priority.
 
-        `role`: who may stop it. `folder`: of `new_folder`. `said`: what it reads, a password. `files`:
-        descriptors that it inherits; they are closed here. `then(job)`: what is done once it has succeeded.
-        Raises `Refused` while another of its kind runs.
+        `module` selects another program.
+
+        `role` is the minimum role that may stop it, and `folder` comes from `new_folder`. `said` is sent to
+        its standard input, such as a password. `files` are descriptors that it inherits; they are closed
+        here. `then(job)` is awaited once it has succeeded. Raises `Refused` while another job of its kind is
+        running.
         """
-        if any(job.what == what and job.state == "running" for job in self._jobs.values()):
+        if any(job.what == kind and job.state == "running" for job in self._jobs.values()):
             for descriptor in files:
                 os.close(descriptor)
             if folder is not None:
                 self._remove(folder)
-            article = "an" if what[0] in "aeiou" else "a"
-            raise Refused(409, f"{article} {what} is under way: wait for it, or stop it")
+            article = "an" if kind[0] in "aeiou" else "a"
+            raise Refused(409, f"{article} {kind} is in progress: wait for it, or stop it")
         ended = [job for job in self._jobs.values() if job.state != "running"]
         for job in ended[: max(0, len(ended) - KEPT_MAX + 1)]:
             self._forget(job)
         folder = folder or self.directory / secrets.token_hex(6)
-        job = Job(what, by, about=about, role=role, begun_ms=self._now_ms(), result=result, folder=folder)
+        job = Job(kind, by, about=about, role=role, begun_ms=self._now_ms(), result=result, folder=folder)
         self._jobs[job.id] = job
-        self._launch(f"job {what}", self._run(job, (module, *words), tuple(files), said, then))
+        self._launch(f"job {kind}", self._run(job, (module, *arguments), tuple(files), said, then))
         return job
 
     def new_folder(self) -> Path:
-        """For a job, which gets its name. Blocks."""
+        """Create a working folder for a job, whose name becomes the job's ID. Blocks."""
         self.directory.mkdir(mode=0o700, exist_ok=True)
         folder = self.directory / secrets.token_hex(6)
         folder.mkdir(mode=0o700)
         return folder
 
     def is_running(self, *kinds: str) -> bool:
-        """Whether one of these is under way."""
+        """Return whether a job of one of these kinds is running."""
         return any(job.what in kinds and job.state == "running" for job in self._jobs.values())
 
     async def _run(
         self,
         job: Job,
-        words: Sequence[str],
+        arguments: Sequence[str],
         files: tuple[int, ...],
-        said: str,
-        then: Callable[[Job], Awaitable[None]] | None,
+        stdin_text: str,
+        on_success: Callable[[Job], Awaitable[None]] | None,
     ) -> None:
         try:
-            process = job.process = await self._begun(job, words, files)
-            if job.state == "cancelled":  # before there was a process
+            process = job.process = await self._begun(job, arguments, files)
+            if job.state == "cancelled":  # cancelled before the process existed
                 self._kill(job)
             assert process.stdout is not None
             assert process.stdin is not None
-            process.stdin.write(said.encode() + b"\n" if said else b"")
+            process.stdin.write(stdin_text.encode() + b"\n" if stdin_text else b"")
             process.stdin.close()
             async for text in _lines_of(process.stdout):
-                if str(job.draft) not in text:  # where it wrote it is of no use to people
+                if str(job.draft) not in text:  # the draft's internal path is of no use to users
                     job.lines.append(text.replace(f"{job.folder}/", "")[:500])
             code = await process.wait()
             if job.state == "running" and code == 0:
                 job.backup = await self._worker.run(lambda: _found_by(job))
-                if then is not None:
-                    await then(job)
+                if on_success is not None:
+                    await on_success(job)
             if job.state == "running" and not job.is_final:
                 job.state = "done" if code == 0 else "failed"
         except (OSError, GatewayError) as error:
@@ -187,12 +193,12 @@ class Jobs:
                 self._clear(job)
 
     async def _begun(
-        self, job: Job, words: Sequence[str], files: tuple[int, ...]
+        self, job: Job, arguments: Sequence[str], files: tuple[int, ...]
     ) -> asyncio.subprocess.Process:
         try:
             return await asyncio.create_subprocess_exec(
-                *python_command("-m", *words, niceness=15),
-                cwd=self.directory if job.folder.is_dir() else None,  # for what it keeps beside its result
+                *python_command("-m", *arguments, niceness=15),
+                cwd=self.directory if job.folder.is_dir() else None,  # for temporary files next to its result
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
                 stderr=asyncio.subprocess.STDOUT,
@@ -204,10 +210,10 @@ class Jobs:
                 os.close(descriptor)
 
     def find(self, request: Request) -> Job:
-        """The one that a request names. Raises `Refused`."""
+        """Return the job that a request names. Raises `Refused`."""
         job = self._jobs.get(request.variables["id"])
         if job is None:
-            raise Refused(404, "there is no such job: the gateway forgets them when it starts")
+            raise Refused(404, "no such job: jobs are discarded when the gateway starts")
         return job
 
     async def _list(self, _request: Request) -> Answer:
@@ -219,9 +225,9 @@ class Jobs:
     async def _cancel(self, request: Request) -> Answer:
         job = self.find(request)
         if request.caller.role is None or request.caller.role < job.role:
-            raise Refused(403, f"a {job.what} is for the role {job.role.name.lower()} and above")
+            raise Refused(403, f"a {job.what} requires the role {job.role.name.lower()} or above")
         if job.is_final:
-            raise Refused(409, f"this {job.what} cannot be stopped any more: the gateway is beginning again")
+            raise Refused(409, f"this {job.what} can no longer be stopped: the gateway is restarting")
         if job.state == "running":
             job.state = "cancelled"
             self._kill(job)
@@ -230,14 +236,14 @@ class Jobs:
         return Answer(204, b"")
 
     async def _load(self, request: Request) -> Answer:
-        job, begin = self.find(request), request.fields(_From).start
+        job, offset = self.find(request), request.fields(_From).start
         if job.result is None or job.state != "done":
-            raise Refused(409, "this job has no file")
+            raise Refused(409, "this job has no result file")
         result = job.result
 
         def read() -> tuple[bytes, int]:
             with result.open("rb") as file:
-                file.seek(begin)
+                file.seek(offset)
                 return file.read(PIECE_BYTES), os.fstat(file.fileno()).st_size
 
         try:
@@ -245,8 +251,8 @@ class Jobs:
         except OSError as error:
             raise Refused(404, f"{result.name}: {error.strerror}") from error
         headers = [("Content-Disposition", f'attachment; filename="{result.name}"')]
-        if begin + len(data) < size:
-            headers.append((NEXT, str(begin + len(data))))
+        if offset + len(data) < size:
+            headers.append((NEXT, str(offset + len(data))))
         return Answer(200, data, "application/octet-stream", tuple(headers))
 
     def _forget(self, job: Job) -> None:
@@ -257,7 +263,7 @@ class Jobs:
         self._remove(job.folder, *([] if job.result is None else [job.result]))
 
     def _remove(self, *paths: Path) -> None:
-        """On the thread: some gigabytes take a while."""
+        """Delete paths in the worker thread, because gigabytes take a while."""
 
         def remove() -> None:
             for path in paths:
@@ -268,11 +274,13 @@ class Jobs:
 
         try:
             self._worker.submit(remove, done=lambda _: None, failed=_warn)
-        except RuntimeError:  # the gateway ends, and with it the thread: the next start removes them
+        except RuntimeError:  # the worker has shut down with the gateway; the next start removes the paths
             pass
 
     def _remove_all(self) -> None:
-        """What is there now, whatever comes to the same names next."""
+        """Delete the directory's contents in the background, moving them away first so that their names can
+        be reused.
+        """
         left = list(self.directory.iterdir()) if self.directory.is_dir() else []
         if left:
             folder = self.directory / secrets.token_hex(6)
@@ -282,11 +290,11 @@ class Jobs:
             self._remove(folder)
 
     def _remember(self, path: Path) -> None:
-        """A job of before this start. Its file is read once."""
+        """Load the result of a job from before this start, then delete its file."""
         try:
             ended = msgspec.json.decode(path.read_bytes(), type=EndedJob)
         except (OSError, msgspec.MsgspecError) as error:
-            _log.warning("the result of a job is lost", extra={"reason": str(error)})
+            _log.warning("cannot read the stored result of a job", extra={"reason": str(error)})
         else:
             folder = self.directory / ended.id
             job = Job(
@@ -314,12 +322,15 @@ class Jobs:
 
 
 async def _lines_of(stream: asyncio.StreamReader) -> AsyncIterator[str]:
-    """Without those of more than 64 KB, which the stream cannot hold and nobody reads."""
+    """Yield a stream's lines.
+
+    Lines over 64 KB, which the stream cannot buffer, are replaced with a notice.
+    """
     while True:
         try:
             line = await stream.readline()
         except ValueError:
-            yield "(a line that is too long to be shown)"
+            yield "(line too long to show)"
             continue
         if not line:
             return
@@ -332,4 +343,4 @@ def _found_by(job: Job) -> BackupContents | None:
 
 
 def _warn(error: BaseException) -> None:
-    _log.warning("what a job has left cannot be removed", extra={"reason": str(error)})
+    _log.warning("cannot remove a job's files", extra={"reason": str(error)})

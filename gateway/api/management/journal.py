@@ -1,4 +1,4 @@
-"""What stands in the journal: files, what each uplink still has to get, and since when values are kept."""
+"""API views of the journal: its files, each uplink's backlog, and the age of the retained values."""
 
 from __future__ import annotations
 
@@ -24,29 +24,32 @@ _LANES: Final = {lane.name.lower(): lane for lane in LANES}
 
 
 class SegmentView(msgspec.Struct, frozen=True, kw_only=True):
-    """One file."""
+    """One segment file of the journal."""
 
     name: str
     size_bytes: int
     records: int
-    oldest: str | None  # of its records; null while it has none
+    oldest: str | None  # time of its oldest record; null while it has none
     newest: str | None
-    is_complete: bool  # nothing more is written to it
+    is_complete: bool  # the segment is sealed
 
 
 class CursorView(msgspec.Struct, frozen=True, kw_only=True):
-    """How far one publish rule or server is. `after` is the last record that it has, with all before."""
+    """The progress of one publish rule or server.
+
+    All records up to and including `after` have been delivered.
+    """
 
     name: str
-    is_configured: bool  # false: what waits for it stays until somebody removes it
+    is_configured: bool  # false: its backlog stays until an operator removes it
     after: str  # epoch/number
-    waiting_bytes: int  # about
-    oldest_s: float | None  # how long the oldest one waits; null: nothing does
-    dropped_records_total: int  # given up, because there was no room for them
+    waiting_bytes: int  # approximate
+    oldest_s: float | None  # age of the oldest waiting record; null if there is none
+    dropped_records_total: int  # records dropped for lack of space
 
 
 class LaneView(msgspec.Struct, frozen=True, kw_only=True):
-    """Urgent values have a lane of their own."""
+    """One lane of the journal. Urgent values have their own lane."""
 
     name: str
     state: str
@@ -57,7 +60,7 @@ class LaneView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UplinkBacklog(msgspec.Struct, frozen=True, kw_only=True):
-    """What an uplink has not delivered yet."""
+    """The backlog that an uplink has not delivered yet."""
 
     name: str
     state: str
@@ -67,21 +70,21 @@ class UplinkBacklog(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class JournalView(msgspec.Struct, frozen=True, kw_only=True):
-    """All of it."""
+    """The state of the journal, with its lanes and the uplinks' backlogs."""
 
     state: str  # ok, full, live_only, failed, off
     reason: str
     size_bytes: int
     limit_bytes: int | None
     free_bytes: int | None
-    oldest: str | None  # the oldest value that is still there
-    history: HistoryStatus | None  # null: nothing is kept once it is delivered
+    oldest: str | None  # time of the oldest retained value
+    history: HistoryStatus | None  # null if values are not retained after delivery
     uplinks: tuple[UplinkBacklog, ...]
     lanes: tuple[LaneView, ...]
 
 
 class MetricView(msgspec.Struct, frozen=True, kw_only=True):
-    """One metric, as Prometheus knows it."""
+    """One Prometheus metric family."""
 
     name: str
     help: str
@@ -90,30 +93,30 @@ class MetricView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SampleView(msgspec.Struct, frozen=True, kw_only=True):
-    """One number."""
+    """One sample of a metric."""
 
     labels: dict[str, str]
-    value: float | None  # null: not a number
+    value: float | None  # null for NaN
 
 
 class JournalResource:
-    """`/journal` and `/metrics.json`."""
+    """The routes `/journal` and `/metrics.json`."""
 
     def __init__(self, journal: Journal, source: StatusSource, *, worker: Worker) -> None:
-        """`worker`: loads what metrics need, which takes a while."""
+        """`worker` imports the metrics module, which is slow."""
         self._worker: Final = worker
         self._journal: Final = journal
         self._source: Final = source
 
     def routes(self) -> tuple[Route, ...]:
-        """Of both."""
+        """Return the journal and metrics routes."""
         return (
             Route(
                 method="GET",
                 path="/journal",
                 role=Role.VIEWER,
                 handle=self._show,
-                summary="What the journal keeps, since when, and what each uplink still has to get.",
+                summary="Get the journal's contents, its retention, and each uplink's backlog.",
                 gives=JournalView,
             ),
             Route(
@@ -121,16 +124,18 @@ class JournalResource:
                 path="/metrics.json",
                 role=Role.VIEWER,
                 handle=self._metrics,
-                summary="The same as JSON.",
+                summary="Get the metrics as JSON.",
                 gives=tuple[MetricView, ...],
             ),
         )
 
     async def _show(self, _request: Request) -> Answer:
         status, stats = self._source.status(), self._journal.stats()
-        lanes = tuple(_lane(one, self._journal.segments(_LANES[one.name])) for one in stats.lanes)
+        lanes = tuple(
+            _lane(lane_stats, self._journal.segments(_LANES[lane_stats.name])) for lane_stats in stats.lanes
+        )
         journal = status.journal
-        times = [one.oldest for lane in lanes for one in lane.segments if one.oldest]
+        times = [segment.oldest for lane in lanes for segment in lane.segments if segment.oldest]
         return answer(
             JournalView(
                 state=journal.state,
@@ -142,13 +147,13 @@ class JournalResource:
                 history=journal.history,
                 uplinks=tuple(
                     UplinkBacklog(
-                        name=one.name,
-                        state=one.state,
-                        batches=one.backlog,
-                        bytes=one.backlog_bytes,
-                        oldest_s=one.backlog_age_s,
+                        name=uplink.name,
+                        state=uplink.state,
+                        batches=uplink.backlog,
+                        bytes=uplink.backlog_bytes,
+                        oldest_s=uplink.backlog_age_s,
                     )
-                    for one in status.uplinks
+                    for uplink in status.uplinks
                 ),
                 lanes=lanes,
             )
@@ -164,16 +169,19 @@ class JournalResource:
         return answer(
             [
                 MetricView(
-                    name=one.name, help=one.help, kind=one.kind, samples=tuple(map(_sample, one.samples))
+                    name=family.name,
+                    help=family.help,
+                    kind=family.kind,
+                    samples=tuple(map(_sample, family.samples)),
                 )
-                for one in (*families_of(self._source.status()), *self._source.families())
+                for family in (*families_of(self._source.status()), *self._source.families())
             ]
         )
 
 
-def _sample(one: Sample) -> SampleView:
-    value = float(one.value)
-    return SampleView(labels=dict(one.labels), value=value if value == value else None)
+def _sample(sample: Sample) -> SampleView:
+    value = float(sample.value)
+    return SampleView(labels=dict(sample.labels), value=value if value == value else None)
 
 
 def _lane(stats: LaneStats, segments: tuple[Segment, ...]) -> LaneView:
@@ -187,25 +195,25 @@ def _lane(stats: LaneStats, segments: tuple[Segment, ...]) -> LaneView:
     )
 
 
-def _segment(one: Segment) -> SegmentView:
+def _segment(segment: Segment) -> SegmentView:
     return SegmentView(
-        name=one.name,
-        size_bytes=one.size,
-        records=one.records,
-        oldest=rfc3339(one.first_time_ns) if one.first_time_ns else None,
-        newest=rfc3339(one.last_time_ns) if one.last_time_ns else None,
-        is_complete=one.sealed,
+        name=segment.name,
+        size_bytes=segment.size,
+        records=segment.records,
+        oldest=rfc3339(segment.first_time_ns) if segment.first_time_ns else None,
+        newest=rfc3339(segment.last_time_ns) if segment.last_time_ns else None,
+        is_complete=segment.sealed,
     )
 
 
-def _cursor(one: CursorStats) -> CursorView:
+def _cursor(cursor: CursorStats) -> CursorView:
     return CursorView(
-        name=one.name,
-        is_configured=one.is_configured,
-        after=_place(one.low),
-        waiting_bytes=one.lag_bytes,
-        oldest_s=one.oldest_age_ns / 1e9 if one.lag_bytes else None,
-        dropped_records_total=one.dropped_records,
+        name=cursor.name,
+        is_configured=cursor.is_configured,
+        after=_place(cursor.low),
+        waiting_bytes=cursor.lag_bytes,
+        oldest_s=cursor.oldest_age_ns / 1e9 if cursor.lag_bytes else None,
+        dropped_records_total=cursor.dropped_records,
     )
 
 

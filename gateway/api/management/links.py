@@ -1,4 +1,4 @@
-"""`/links`, `/devices`: how connections to devices are, what passes on them, and devices asked now."""
+"""`/links` and `/devices`: the state and traffic of device links, and on-demand reads of devices."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.views.source import DeviceStatus, LinkStatus, StatusSource
 
 LOOK_S: Final = 0.05
-BEGIN_S: Final = 0.3  # before what the link says is of this attempt
-WAIT_S: Final = 8.0  # for an answer
+BEGIN_S: Final = 0.3  # delay after which the link's state reflects this attempt
+WAIT_S: Final = 8.0  # timeout for the device's response
 
 
 class Links(msgspec.Struct, frozen=True, kw_only=True):
-    """All connections to devices."""
+    """The status of all device links."""
 
     links: tuple[LinkStatus, ...]
 
 
 class DeviceView(msgspec.Struct, frozen=True, kw_only=True):
-    """One device and its link."""
+    """The status of one device and its link."""
 
     link: str
     link_state: str
@@ -35,21 +35,21 @@ class DeviceView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Devices(msgspec.Struct, frozen=True, kw_only=True):
-    """All devices."""
+    """The status of all devices."""
 
     devices: tuple[DeviceView, ...]
 
 
 class ReadResult(msgspec.Struct, frozen=True, kw_only=True):
-    """What came of asking a device."""
+    """The result of an on-demand read of a device."""
 
-    outcome: Literal["answered", "failed", "waiting"]  # waiting: nothing came yet
+    outcome: Literal["answered", "failed", "waiting"]  # waiting: no response yet
     reason: str = ""
     took_ms: int
 
 
 class LinkResource:
-    """`/links` and `/devices`, from the status."""
+    """The routes `/links` and `/devices`, served from the gateway's status."""
 
     def __init__(self, source: StatusSource, devices: DeviceReader, *, hub: Hub, clock: Clock) -> None:
         self._source: Final = source
@@ -58,14 +58,14 @@ class LinkResource:
         self._clock: Final = clock
 
     def routes(self) -> tuple[Route, ...]:
-        """Of links and devices."""
+        """Return the link and device routes."""
         return (
             Route(
                 method="GET",
                 path="/links",
                 role=Role.VIEWER,
                 handle=self._list_links,
-                summary="Connections to devices, with their counters.",
+                summary="List the device links with their counters.",
                 gives=Links,
             ),
             Route(
@@ -73,7 +73,7 @@ class LinkResource:
                 path="/devices",
                 role=Role.VIEWER,
                 handle=self._list_devices,
-                summary="Whether each device answers.",
+                summary="List the devices and whether each responds.",
                 gives=Devices,
             ),
             Route(
@@ -81,7 +81,7 @@ class LinkResource:
                 path="/devices/{device}/read",
                 role=Role.OPERATOR,
                 handle=self._read,
-                summary="Ask a device now, also one that is asked less often because it does not answer.",
+                summary="Read a device now, even if it is demoted because it does not respond.",
                 gives=ReadResult,
             ),
         )
@@ -105,45 +105,47 @@ class LinkResource:
         device = request.variables["device"]
         before = self._state_of(device)
         if before is None:
-            raise Refused(404, f"there is no device {device}")
-        begun_ns = self._clock.monotonic_ns()
-        if objection := self._devices.read_now(device):
-            raise Refused(409, f"{device} cannot be asked: {objection}")
+            raise Refused(404, f"unknown device {device}")
+        started_ns = self._clock.monotonic_ns()
+        if reason := self._devices.read_now(device):
+            raise Refused(409, f"cannot read {device}: {reason}")
         result = None
         while result is None:
             await asyncio.sleep(LOOK_S)
-            result = self._result(device, before[1], begun_ns)
+            result = self._result(device, before[1], started_ns)
         return answer(result)
 
     def _state_of(self, device: str) -> tuple[LinkStatus, DeviceStatus] | None:
-        found = ((link, one) for link in self._source.status().links for one in link.devices)
-        return next(((link, one) for link, one in found if one.name == device), None)
+        pairs = ((link, status) for link in self._source.status().links for status in link.devices)
+        return next(((link, status) for link, status in pairs if status.name == device), None)
 
-    def _result(self, device: str, before: DeviceStatus, begun_ns: int) -> ReadResult | None:
-        took_ns = self._clock.monotonic_ns() - begun_ns
+    def _result(self, device: str, before: DeviceStatus, started_ns: int) -> ReadResult | None:
+        took_ns = self._clock.monotonic_ns() - started_ns
         took_ms = took_ns // 1_000_000
-        if self._came_since(device, begun_ns):
+        if self._came_since(device, started_ns):
             return ReadResult(outcome="answered", took_ms=took_ms)
-        found = self._state_of(device)
-        if found is None:
-            raise Refused(404, f"there is no device {device} any more")
-        link, now = found
+        state = self._state_of(device)
+        if state is None:
+            raise Refused(404, f"device {device} no longer exists")
+        link, now = state
         if now.failures_total > before.failures_total:
-            return ReadResult(outcome="failed", reason=now.reason or "no answer", took_ms=took_ms)
+            return ReadResult(outcome="failed", reason=now.reason or "no response", took_ms=took_ms)
         if link.state == "down" and took_ns > BEGIN_S * 1e9:
             return ReadResult(outcome="failed", reason=f"{link.name}: {link.reason}", took_ms=took_ms)
         if took_ns > WAIT_S * 1e9:
-            return ReadResult(outcome="waiting", reason="nothing has come yet", took_ms=took_ms)
+            return ReadResult(outcome="waiting", reason="no response yet", took_ms=took_ms)
         return None
 
-    def _came_since(self, device: str, begun_ns: int) -> bool:
-        """Whether a value was read, not only told to be lost."""
+    def _came_since(self, device: str, started_ns: int) -> bool:
+        """Return whether a value of the device has been read since then, ignoring
+        communication-lost updates.
+        """
         for view in self._hub.image.views():
             if view.layout.device != device or view.layout.is_inner:
                 continue
             read_ns, quality = view.monotonic_ns, view.quality
             newest_ns = max(read_ns) if isinstance(read_ns, tuple) else read_ns
-            if newest_ns >= begun_ns and not _is_lost(quality):
+            if newest_ns >= started_ns and not _is_lost(quality):
                 return True
         return False
 
@@ -151,5 +153,5 @@ class LinkResource:
 def _is_lost(quality: int | tuple[int, ...]) -> bool:
     from gateway.core.quality import COMM_LOST
 
-    each = quality if isinstance(quality, tuple) else (quality,)
-    return all(one & COMM_LOST for one in each)
+    qualities = quality if isinstance(quality, tuple) else (quality,)
+    return all(value_quality & COMM_LOST for value_quality in qualities)

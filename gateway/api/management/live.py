@@ -1,4 +1,7 @@
-"""What changed of all tags since the last look. Nothing is worked out while no console wants it."""
+"""Computes the changes of all tags since the last poll.
+
+Nothing is computed while no console is subscribed.
+"""
 
 from __future__ import annotations
 
@@ -22,14 +25,14 @@ _PLAIN: Final = (bool, int, float, str, type(None))
 
 
 class _Shown(msgspec.Struct):
-    """What was last told of a group."""
+    """The state of a group as it was last sent."""
 
     view: View
     quality: Quality | tuple[Quality, ...]
 
 
 class LiveChanges:
-    """Compares the image with what was told last. One for all consoles and browsers."""
+    """Compares the process image with the state last sent. One instance serves all consoles and browsers."""
 
     def __init__(self, image: Callable[[], Image], *, clock: Clock) -> None:
         self._image: Final = image
@@ -40,37 +43,41 @@ class LiveChanges:
         self.catalogue = 0
 
     def set_groups(self, groups: Sequence[Layout], scans: Mapping[str, ScanClass], *, version: str) -> None:
-        """Another configuration: everything is told anew, under the number of its catalogue.
+        """Switch to a new configuration, so that all values are resent under its catalogue number.
 
-        The same configuration has the same number, also after a restart: pages that are open go on.
+        The same configuration has the same number even after a restart, so that open pages keep working.
         """
         self.groups, self._scans, self._shown = groups, scans, {}
         names = "\n".join([point.name for layout in groups for point in layout.points])
         self.catalogue = zlib.crc32(f"{version}\n{names}".encode(errors="replace")) or 1
 
     def everything(self) -> None:
-        """The next `changes` has every value."""
+        """Make the next call of `changes` return every value."""
         self._shown = {}
 
     def changes(self) -> Changes:
-        """Since the last call."""
+        """Return the changes since the last call."""
         image, now_ns = self._image(), self._clock.monotonic_ns()
-        found: list[ChangedGroup] = []
+        changed_groups: list[ChangedGroup] = []
         for number, layout in enumerate(self.groups):
-            if not image.has(layout):  # of a configuration that is just being replaced
+            if not image.has(layout):  # the layout belongs to a configuration that is being replaced
                 continue
-            shown = self._shown.get(layout)
+            last_sent = self._shown.get(layout)
             view = image.snapshot(layout).view()
             quality = _quality_now(view, self._every_ns(layout), now_ns)
-            if shown is not None and shown.view.change == view.change and shown.quality == quality:
+            if (
+                last_sent is not None
+                and last_sent.view.change == view.change
+                and last_sent.quality == quality
+            ):
                 continue
-            found.append(_changed(number, view, quality, shown))
+            changed_groups.append(_changed(number, view, quality, last_sent))
             self._shown[layout] = _Shown(view, quality)
         return Changes(
             catalogue=self.catalogue,
             now_ms=self._clock.wall_ns() // _MS,
             is_synchronised=self._clock.is_synchronised(),
-            groups=found,
+            groups=changed_groups,
         )
 
     def _every_ns(self, layout: Layout) -> int | None:
@@ -79,10 +86,10 @@ class LiveChanges:
 
 
 def _changed(
-    number: int, view: View, quality: Quality | tuple[Quality, ...], shown: _Shown | None
+    number: int, view: View, quality: Quality | tuple[Quality, ...], last_sent: _Shown | None
 ) -> ChangedGroup:
     read_ns = max(view.received_ns) if isinstance(view.received_ns, tuple) else view.received_ns
-    columns = None if shown is None else _columns(view, quality, shown)
+    columns = None if last_sent is None else _columns(view, quality, last_sent)
     if columns is not None and len(columns) == len(view.layout):
         columns = None
     if columns is None:
@@ -101,9 +108,9 @@ def _changed(
     )
 
 
-def _columns(view: View, quality: Quality | tuple[Quality, ...], shown: _Shown) -> list[int]:
-    """Whose value or quality is another."""
-    before, now = shown.view.values, view.values
+def _columns(view: View, quality: Quality | tuple[Quality, ...], last_sent: _Shown) -> list[int]:
+    """Return the columns whose value or quality has changed."""
+    before, now = last_sent.view.values, view.values
     changed = (
         []
         if before is now
@@ -113,9 +120,9 @@ def _columns(view: View, quality: Quality | tuple[Quality, ...], shown: _Shown) 
             if old is not new and old != new
         ]
     )
-    if quality == shown.quality:
+    if quality == last_sent.quality:
         return changed
-    old_qualities = _as_column(shown.quality, len(now))
+    old_qualities = _as_column(last_sent.quality, len(now))
     new_qualities = _as_column(quality, len(now))
     others = [
         column
@@ -126,40 +133,44 @@ def _columns(view: View, quality: Quality | tuple[Quality, ...], shown: _Shown) 
 
 
 def _times(view: View, columns: list[int] | None) -> Column:
-    """Each value's own, where there is one: the device's, or when it came by itself."""
+    """Return the individual timestamps in ms, if there are any: the device's, or the arrival time of
+    unsolicited values.
+    """
     source, received = view.source_ns, view.received_ns
     if isinstance(source, int):
         return source // _MS
     if source is None and isinstance(received, int):
         return None
     sources = _as_column(source, len(view.layout))
-    comings = _as_column(received, len(view.layout))
-    wanted = range(len(view.layout)) if columns is None else columns
+    arrivals = _as_column(received, len(view.layout))
+    selected = range(len(view.layout)) if columns is None else columns
     return [
-        (own // _MS if (own := sources[column]) is not None else comings[column] // _MS or None)
-        for column in wanted
+        (source_ns // _MS if (source_ns := sources[column]) is not None else arrivals[column] // _MS or None)
+        for column in selected
     ]
 
 
 def _plain(values: Sequence[Value], quality: int | list[int]) -> list[PlainValue]:
-    """A bad value is none, whatever was read before."""
+    """Convert values for sending. A value with bad quality becomes None."""
     if not isinstance(quality, list):
         if is_bad(quality):
             return [None] * len(values)
-        return [value if type(value) in _PLAIN else _told(value) for value in values]  # type: ignore[misc]  # narrowed by type()
+        # narrowed by type()
+        return [value if type(value) in _PLAIN else _told(value) for value in values]  # type: ignore[misc]
     return [
-        None if one & BAD else value if type(value) in _PLAIN else _told(value)  # type: ignore[misc]  # as above
-        for value, one in zip(values, quality, strict=True)
+        # as above
+        None if value_quality & BAD else value if type(value) in _PLAIN else _told(value)  # type: ignore[misc]
+        for value, value_quality in zip(values, quality, strict=True)
     ]
 
 
 def _told(value: Value) -> PlainValue:
-    plain = plain_value(value)
-    return msgspec.json.encode(plain).decode() if isinstance(plain, list | dict) else plain
+    converted = plain_value(value)
+    return msgspec.json.encode(converted).decode() if isinstance(converted, list | dict) else converted
 
 
 def _quality_now(view: View, every_ns: int | None, now_ns: int) -> Quality | tuple[Quality, ...]:
-    """As it was read; stale where that was long ago."""
+    """Return the quality as read, downgraded to stale if the read is too old."""
     if every_ns is None:
         return view.quality
     limit_ns = now_ns - stale_after_ns(every_ns)
@@ -169,17 +180,22 @@ def _quality_now(view: View, every_ns: int | None, now_ns: int) -> Quality | tup
             return view.quality
         if not isinstance(view.quality, tuple):
             return _stale(view.quality)
-        return tuple([_stale(one) for one in view.quality])
+        return tuple([_stale(value_quality) for value_quality in view.quality])
     if min(read_ns) > limit_ns:
         return view.quality
     count = len(view.layout)
-    came = zip(_as_column(view.quality, count), read_ns, _as_column(view.received_ns, count), strict=True)
-    return tuple([_stale(one) if read <= limit_ns and received else one for one, read, received in came])
+    entries = zip(_as_column(view.quality, count), read_ns, _as_column(view.received_ns, count), strict=True)
+    return tuple(
+        [
+            _stale(value_quality) if read <= limit_ns and received else value_quality
+            for value_quality, read, received in entries
+        ]
+    )
 
 
 def _stale(quality: Quality) -> Quality:
     return quality if is_bad(quality) else worst(quality, UNCERTAIN | STALE)
 
 
-def _as_column(one: Any, count: int) -> Sequence[Any]:
-    return one if isinstance(one, tuple) else (one,) * count
+def _as_column(column: Any, count: int) -> Sequence[Any]:
+    return column if isinstance(column, tuple) else (column,) * count

@@ -1,4 +1,4 @@
-"""Logging in and out, and what people do with their own session."""
+"""Login and logout, and the routes for users' own sessions."""
 
 from __future__ import annotations
 
@@ -21,52 +21,52 @@ from gateway.core.role import Role
 
 T = TypeVar("T")
 
-PASSWORDS_MAX: Final = 20  # that wait to be compared: each takes a tenth of a second
-WRONG: Final = "the name or the password is wrong"
+PASSWORDS_MAX: Final = 20  # password checks that may be queued; each takes about 0.1 s
+WRONG: Final = "invalid user name or password"
 
 
 class Login(msgspec.Struct, frozen=True, kw_only=True):
-    """Who wants to log in."""
+    """A login request."""
 
     name: Annotated[str, msgspec.Meta(max_length=200)]
-    password: Annotated[str, msgspec.Meta(max_length=1000)]  # a longer one takes long to compare
-    agent: str = ""  # what the browser calls itself
-    device: str = ""  # as the last login in this browser gave it
+    password: Annotated[str, msgspec.Meta(max_length=1000)]  # longer passwords take too long to hash
+    agent: str = ""  # the browser's user agent
+    device: str = ""  # device token from the last login in this browser
 
 
 class FirstLogin(Login, frozen=True, kw_only=True):
-    """The first administrator, with the code that `gateway console code` prints."""
+    """A request to create the first administrator, with the code that `gateway console code` prints."""
 
     code: str
 
 
 class NewPassword(msgspec.Struct, frozen=True, kw_only=True):
-    """One's own."""
+    """A request to change your own password."""
 
     old: Annotated[str, msgspec.Meta(max_length=1000)]
     new: str
 
 
 class SessionView(msgspec.Struct, frozen=True, kw_only=True):
-    """Who is logged in here. `secret` and `device` come with the login only."""
+    """The current user. `secret` and `device` are only returned by a login."""
 
     name: str
     role: str
-    kind: str = "session"  # token: a program; display: only looks; guest: of the demo; proxy: names a user
-    reads_documents: bool = False  # may look at the content of documents, which no role includes
+    kind: str = "session"  # token: a program; display: view only; guest: in the demo; proxy: named by a proxy
+    reads_documents: bool = False  # may view document contents, which no role includes
     secret: str | msgspec.UnsetType = msgspec.UNSET
     device: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class EntryView(msgspec.Struct, frozen=True, kw_only=True):
-    """What people need to know before they log in."""
+    """The information that the login page needs."""
 
-    has_administrator: bool  # false: the first one needs a code
-    has_users: bool  # who can log in
+    has_administrator: bool  # false: the first administrator must be created with a code
+    has_users: bool  # whether any user can log in with a password
 
 
 class Logins:
-    """Passwords are compared on a thread of their own, one after the other."""
+    """The login routes. Passwords are verified one at a time in a dedicated thread."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class Logins:
         code: FirstCode,
         save: Callable[[], None],
     ) -> None:
-        """`save()`: sessions have changed."""
+        """`save()` is called when the sessions have changed."""
         self._accounts: Final = accounts
         self._sessions: Final = sessions
         self._log: Final = log
@@ -90,14 +90,14 @@ class Logins:
         self.attempts: Final = Attempts()
 
     def routes(self) -> tuple[Route, ...]:
-        """Of one's own session."""
+        """Return the routes for logging in and for the caller's own session."""
         return (
             Route(
                 method="GET",
                 path="/entry",
                 role=ANYBODY,
                 handle=self._entry,
-                summary="What people need to know before they log in.",
+                summary="Get the information that the login page needs.",
                 gives=EntryView,
             ),
             Route(
@@ -105,7 +105,7 @@ class Logins:
                 path="/first-administrator",
                 role=ANYBODY,
                 handle=self._begin,
-                summary="Make the first administrator, with the code that `gateway console code` prints.",
+                summary="Create the first administrator, with the code that `gateway console code` prints.",
                 body=FirstLogin,
                 gives=SessionView,
             ),
@@ -114,7 +114,7 @@ class Logins:
                 path="/session",
                 role=ANYBODY,
                 handle=self._log_in,
-                summary="Log in. Ends the session with which it is asked.",
+                summary="Log in. Ends the session that sends the request, if any.",
                 body=Login,
                 gives=SessionView,
             ),
@@ -123,7 +123,7 @@ class Logins:
                 path="/session",
                 role=Role.VIEWER,
                 handle=self._show,
-                summary="Who is logged in here.",
+                summary="Get the current user.",
                 gives=SessionView,
             ),
             Route(
@@ -135,20 +135,20 @@ class Logins:
                 role=Role.VIEWER,
                 for_displays=True,
                 handle=self._use,
-                summary="Its user is there: it is not locked for now.",
+                summary="Report user activity, which postpones the session lock.",
             ),
             Route(
                 method="POST",
                 path="/session/password",
                 role=Role.VIEWER,
                 handle=self._change_password,
-                summary="Change your password. Your other sessions end.",
+                summary="Change your password. Your other sessions are ended.",
                 body=NewPassword,
             ),
         )
 
     def close(self) -> None:
-        """Nobody logs in any more."""
+        """Stop the password thread, so that no further logins are accepted."""
         self._passwords.close()
 
     async def _entry(self, _request: Request) -> Answer:
@@ -156,11 +156,11 @@ class Logins:
         return answer(
             EntryView(
                 has_administrator=await self._accounts.has_administrator(),
-                has_users=any(one.has_password for one in accounts),
+                has_users=any(account.has_password for account in accounts),
             )
         )
 
-    # In
+    # Logging in
 
     async def _log_in(self, request: Request) -> Answer:
         login = request.json(Login)
@@ -173,11 +173,13 @@ class Logins:
     async def _begin(self, request: Request) -> Answer:
         login, caller = request.json(FirstLogin), request.caller
         if await self._accounts.has_administrator():
-            raise Refused(409, "there is an administrator: log in, or sudo gateway user password NAME")
+            raise Refused(
+                409, "an administrator already exists: log in, or run sudo gateway user password NAME"
+            )
         source = Source(peer=caller.peer, account="code")
         await self._may_try(source, login.name, "first-administrator")
         if not await self._passwords.run(lambda: self._code.is_right(login.code)):
-            why_not = "the code is wrong, or has expired. A new one: sudo gateway console code"
+            why_not = "the code is invalid or has expired. For a new one: sudo gateway console code"
             await self._log.note(login.name, caller.peer, "first-administrator", why_not=why_not)
             raise Refused(401, why_not, field="code")
         self.attempts.was_right(source)
@@ -187,17 +189,20 @@ class Logins:
         return await self.came_in(caller, (await self._accounts.now())[name], login)
 
     def _add_first(self, login: FirstLogin) -> None:
-        """On the thread of all changes: of two who come at once with the code, one is the first."""
+        """Create the first administrator.
+
+        This runs in the thread for account changes, so only one of two concurrent requests succeeds.
+        """
         if not self._code.is_right(login.code):
-            raise Conflict("the code was used a moment ago: log in")
+            raise Conflict("the code has just been used: log in")
         self._accounts.store.add(login.name, Role.ADMINISTRATOR, login.password)
         self._code.forget()
 
     async def came_in(self, caller: Caller, account: Account, login: Login) -> Answer:
-        """Begin a session of somebody who has shown who he is."""
+        """Start a session for an authenticated user, and return the login response."""
         await self._log.note(f"user:{account.name}", caller.peer, "log-in")
         sessions = self._sessions
-        if caller.session:  # the one before in this browser, which may be locked
+        if caller.session:  # end this browser's previous session, which may be locked
             sessions.end(caller.session)
         secret = sessions.begin(account.name, key=account.key, peer=caller.peer, agent=login.agent)
         self._save()
@@ -210,25 +215,28 @@ class Logins:
         )
         return answer(view)
 
-    async def _judged(self, source: Source, name: str, password: str, did: str) -> Account:
-        """Whose name and password it is. The same answer, after the same time, for any that are wrong."""
-        await self._may_try(source, name, did)
+    async def _judged(self, source: Source, name: str, password: str, action: str) -> Account:
+        """Verify a name and password and return the account.
+
+        All failures give the same response after the same time.
+        """
+        await self._may_try(source, name, action)
         account = await self._compared(lambda: self._accounts.store.log_in(name, password))
         if account is None:
-            await self._log.note(name, source.peer, did, why_not=WRONG)
+            await self._log.note(name, source.peer, action, why_not=WRONG)
             raise Refused(401, WRONG)
         self.attempts.was_right(source)
         return account
 
-    async def _may_try(self, source: Source, by: str, did: str) -> None:
+    async def _may_try(self, source: Source, by: str, action: str) -> None:
         if wait_s := self.attempts.begin(source, self._clock.monotonic_ns()):
-            await self._log.note_wait(by, source.peer, did, wait_s)
-            reason = f"too many wrong ones: wait {wait_s} s, then try again"
+            await self._log.note_wait(by, source.peer, action, wait_s)
+            reason = f"too many failed attempts: retry in {wait_s} s"
             raise Refused(429, reason, headers=(("Retry-After", str(wait_s)),))
 
     async def _compared(self, work: Callable[[], T]) -> T:
         if self._waiting >= PASSWORDS_MAX:
-            reason = f"{PASSWORDS_MAX} people are logging in at this moment: try again"
+            reason = f"too many concurrent logins (limit {PASSWORDS_MAX}): retry later"
             raise Refused(503, reason, headers=(("Retry-After", "2"),))
         self._waiting += 1
         try:
@@ -238,11 +246,11 @@ class Logins:
         finally:
             self._waiting -= 1
 
-    # One's own session
+    # The caller's own session
 
     async def _show(self, request: Request) -> Answer:
         caller = request.caller
-        assert caller.role is not None  # the table of rights says so
+        assert caller.role is not None  # the route requires a role
         return answer(
             SessionView(
                 name=caller.name,
@@ -259,14 +267,14 @@ class Logins:
     async def _log_out(self, request: Request) -> Answer:
         caller = request.caller
         if not caller.session:
-            raise Refused(409, "there is no session here that could end")
+            raise Refused(409, "there is no session to log out of")
         await self._log.note(caller.issuer, caller.peer, "log-out")
         self._sessions.end(caller.session)
         self._save()
         return Answer(204, b"")
 
     async def _change_password(self, request: Request) -> Answer:
-        caller, asked = request.caller, request.json(NewPassword)
+        caller, body = request.caller, request.json(NewPassword)
         if caller.kind in {"token", "display", "guest"}:
             raise Refused(409, "a token has no password")
         source = Source(
@@ -275,17 +283,17 @@ class Logins:
             device=caller.session and f"session {caller.session}",
         )
         try:
-            await self._judged(source, caller.name, asked.old, "change-password")
-        except Refused as refused:
-            if refused.problem.status != 401:
+            await self._judged(source, caller.name, body.old, "change-password")
+        except Refused as error:
+            if error.problem.status != 401:
                 raise
-            raise Refused(400, "the old password is wrong", field="old") from None
+            raise Refused(400, "the current password is incorrect", field="old") from None
         store = self._accounts.store
         await self._accounts.change(
-            caller, "change-password", caller.name, lambda: store.set_password(caller.name, asked.new)
+            caller, "change-password", caller.name, lambda: store.set_password(caller.name, body.new)
         )
         session = self._sessions.named(caller.session)
-        if session is not None:  # the others end, as they have the old key
+        if session is not None:  # the user's other sessions end, because they have the old key
             session.key = (await self._accounts.now())[caller.name].key
         self._save()
         return Answer(204, b"")

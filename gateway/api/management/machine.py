@@ -1,4 +1,4 @@
-"""`GET /machine`: the computer that the gateway runs on: processor, memory, disk, temperature."""
+"""`GET /machine`: the CPU, memory, disk and temperature of the computer that the gateway runs on."""
 
 from __future__ import annotations
 
@@ -17,44 +17,44 @@ from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.role import Role
 
-FIRST_S: Final = 0.25  # between two looks at the processor's counters, where nobody looked before
+FIRST_S: Final = 0.25  # interval between the two CPU samples of the first request
 SHORTEST_NS: Final = 1_000_000_000
 _KIB: Final = 1024
 
 
 class Machine(msgspec.Struct, frozen=True, kw_only=True):
-    """As Linux counts; null where it does not tell."""
+    """The machine's resource usage as reported by Linux; null if unavailable."""
 
     processors: int
-    busy_percent: float  # of all processors, since somebody looked last
+    busy_percent: float  # across all CPUs, since the previous request
     memory_bytes: int
-    memory_used_bytes: int  # what programs could not have
-    disk_bytes: int  # where the gateway keeps its state
+    memory_used_bytes: int  # memory that is not available to programs
+    disk_bytes: int  # size of the file system with the state directory
     disk_free_bytes: int
-    temperature: float | None  # °C, of the warmest place that is measured
+    temperature: float | None  # °C, of the hottest sensor
     up_s: float
 
 
 class MachineResource:
-    """Reads `/proc` and `/sys` when somebody asks."""
+    """The route `/machine`, which reads `/proc` and `/sys` on each request."""
 
     def __init__(self, state: Path, *, clock: Clock, worker: Worker) -> None:
         self._state: Final = state
         self._clock: Final = clock
         self._worker: Final = worker
-        self._before: tuple[int, int] | None = None  # busy and all ticks
+        self._before: tuple[int, int] | None = None  # busy and total ticks of the previous sample
         self._before_ns = 0
         self._busy_percent = 0.0
 
     def routes(self) -> tuple[Route, ...]:
-        """Of the machine."""
+        """Return the machine route."""
         return (
             Route(
                 method="GET",
                 path="/machine",
                 role=Role.VIEWER,
                 handle=self._show,
-                summary="Processor, memory, disk and temperature.",
+                summary="Get the CPU, memory and disk usage and the temperature.",
                 gives=Machine,
             ),
         )
@@ -63,7 +63,7 @@ class MachineResource:
         return answer(await self._worker.run(self._look))
 
     def _look(self) -> Machine:
-        """Blocks; the first time for a moment."""
+        """Sample the machine's state. Blocks, and sleeps briefly on the first call."""
         if self._before is None:
             self._before = _ticks()
             time.sleep(FIRST_S)
@@ -88,8 +88,8 @@ class MachineResource:
 
 
 def _ticks() -> tuple[int, int]:
-    """Of all processors since the start of the machine: busy, and all."""
-    counts = [int(one) for one in Path("/proc/stat").read_text().partition("\n")[0].split()[1:9]]
+    """Return the busy and total ticks of all CPUs since boot."""
+    counts = [int(field) for field in Path("/proc/stat").read_text().partition("\n")[0].split()[1:9]]
     idle = counts[3] + counts[4]
     return sum(counts) - idle, sum(counts)
 
@@ -100,10 +100,10 @@ def _memory() -> Mapping[str, int]:
 
 
 def _temperature() -> float | None:
-    found = []
+    temperatures = []
     for path in Path("/sys/class/thermal").glob("thermal_zone*/temp"):
         try:
-            found.append(int(path.read_text()) / 1000)
-        except (OSError, ValueError):  # a sensor that is switched off
+            temperatures.append(int(path.read_text()) / 1000)
+        except (OSError, ValueError):  # the sensor is disabled
             continue
-    return max(found, default=None)
+    return max(temperatures, default=None)

@@ -1,4 +1,4 @@
-"""The API as OpenAPI 3.1 describes it, made from the same routes that serve it."""
+"""Generates the OpenAPI 3.1 description of the API from its route declarations."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from gateway.api.route_table import API
 _TEMPLATE: Final = "#/components/schemas/{name}"
 _VARIABLE: Final = re.compile(r"{(\w+)(\*?)}")
 _REASONS: Final = {
-    "400": "The request cannot be understood: `field`, `found` and `expected` say why.",
-    "401": "Nobody is logged in.",
-    "403": "The role does not allow it, or a page sent no CSRF token.",
-    "404": "There is no such thing.",
-    "409": "It was changed meanwhile, or cannot be done now.",
-    "429": "Too many attempts: `Retry-After` says when to try again.",
-    "503": "The gateway does not answer: try again.",
-    "default": "Refused, and why.",
+    "400": "The request is invalid: `field`, `found` and `expected` give the details.",
+    "401": "Authentication is required.",
+    "403": "The role is insufficient, or a page sent no CSRF token.",
+    "404": "Not found.",
+    "409": "The resource was changed concurrently, or the action is not possible in the current state.",
+    "429": "Too many attempts: `Retry-After` says when to retry.",
+    "503": "The gateway is unavailable: retry later.",
+    "default": "The request was rejected; the body gives the reason.",
 }
 
 
 def document(routes: Iterable[Route], *, version: str) -> dict[str, Any]:
-    """All of it, as plain data."""
+    """Return the OpenAPI document for the routes, as plain data."""
     routes = [route for route in routes if Listener.API in route.served]
     types: dict[Any, None] = {ProblemDetails: None}
     for route in routes:
@@ -46,7 +46,7 @@ def document(routes: Iterable[Route], *, version: str) -> dict[str, Any]:
         "info": {
             "title": "Edge gateway",
             "version": version,
-            "description": "All that the web console does. Times are RFC 3339 in UTC, or ms since 1970.",
+            "description": "The API behind the web console. Times are RFC 3339 in UTC, or ms since 1970.",
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "servers": [{"url": ".", "description": "This gateway"}],
@@ -55,12 +55,13 @@ def document(routes: Iterable[Route], *, version: str) -> dict[str, Any]:
         "components": {
             "schemas": components,
             "securitySchemes": {
-                "token": {"type": "http", "scheme": "bearer", "description": "Of a program."},
+                "token": {"type": "http", "scheme": "bearer", "description": "API token, for programs."},
                 "session": {
                     "type": "apiKey",
                     "in": "cookie",
                     "name": "gateway-session",
-                    "description": "Of a browser. What changes something needs the header X-CSRF-Token too.",
+                    "description": "Session cookie, for browsers. Requests that change something also need "
+                    "the header X-CSRF-Token.",
                 },
             },
         },
@@ -68,13 +69,13 @@ def document(routes: Iterable[Route], *, version: str) -> dict[str, Any]:
 
 
 def merged(body: bytes, routes: Iterable[Route]) -> bytes:
-    """A document of the gateway with routes that the console answers itself."""
-    whole = msgspec.json.decode(body)
-    own = document(routes, version=whole["info"]["version"])
-    for path, operations in own["paths"].items():
-        whole["paths"].setdefault(path, {}).update(operations)
-    whole["components"]["schemas"] |= own["components"]["schemas"]
-    return msgspec.json.encode(whole)
+    """Add the routes that the console serves itself to the gateway's OpenAPI document."""
+    combined = msgspec.json.decode(body)
+    console_document = document(routes, version=combined["info"]["version"])
+    for path, operations in console_document["paths"].items():
+        combined["paths"].setdefault(path, {}).update(operations)
+    combined["components"]["schemas"] |= console_document["components"]["schemas"]
+    return msgspec.json.encode(combined)
 
 
 def _schemas(types: Iterable[Any]) -> tuple[list[Any], dict[str, Any]]:
@@ -98,13 +99,15 @@ def _schemas(types: Iterable[Any]) -> tuple[list[Any], dict[str, Any]]:
 def _operation(route: Route, of_type: Mapping[Any, Any], components: Mapping[str, Any]) -> dict[str, Any]:
     role = route.role
     needs = (
-        "Anybody may do this." if role is None else f"Needs the role {role.name.lower()}, or one above it."
+        "No authentication is required."
+        if role is None
+        else f"Needs the role {role.name.lower()}, or one above it."
     )
     if route.reads_documents:
-        needs += " Also needs the right to look at documents, which no role includes."
-    refused = {PROBLEM: {"schema": of_type[ProblemDetails]}}
+        needs += " Also needs the permission to view documents, which no role includes."
+    error_content = {PROBLEM: {"schema": of_type[ProblemDetails]}}
     if route.refuses_with is not None:
-        refused[PROBLEM]["schema"] = {"anyOf": [of_type[ProblemDetails], of_type[route.refuses_with]]}
+        error_content[PROBLEM]["schema"] = {"anyOf": [of_type[ProblemDetails], of_type[route.refuses_with]]}
     operation: dict[str, Any] = {
         "summary": route.summary,
         "description": needs,
@@ -117,18 +120,18 @@ def _operation(route: Route, of_type: Mapping[Any, Any], components: Mapping[str
         "responses": {
             **({"204": {"description": "Done."}} if route.gives is None else {}),
             "2XX": {
-                "description": "Done, or, with 202, under way.",
+                "description": "Done, or still in progress if the status is 202.",
                 **({} if route.gives is None else {"content": _json(of_type[route.gives])}),
             },
-            **{code: {"description": text, "content": refused} for code, text in _REASONS.items()},
+            **{code: {"description": text, "content": error_content} for code, text in _REASONS.items()},
         },
     }
     if role is None:
         operation["security"] = []
-    if route.messages is not None:  # for which OpenAPI has no words of its own
+    if route.messages is not None:  # OpenAPI cannot describe WebSockets, so use an extension
         sent, received = (_json(of_type[kind]) for kind in route.messages)
         operation["responses"] = {
-            "101": {"description": "Messages are JSON, as `x-websocket` describes them."},
+            "101": {"description": "Messages are JSON, as described in `x-websocket`."},
             "default": operation["responses"]["default"],
         }
         operation["x-websocket"] = {"client": sent, "server": received}
@@ -149,6 +152,6 @@ def _json(schema: Any) -> dict[str, Any]:
 
 
 def _identity(route: Route) -> str:
-    """`getConfigFilesName`: for generated clients."""
-    words = re.findall(r"\w+", route.path)
-    return route.method.lower() + "".join(word[:1].upper() + word[1:] for word in words)
+    """Return a route's `operationId` for generated clients, such as `getConfigFilesName`."""
+    segments = re.findall(r"\w+", route.path)
+    return route.method.lower() + "".join(segment[:1].upper() + segment[1:] for segment in segments)

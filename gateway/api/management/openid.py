@@ -1,4 +1,6 @@
-"""Logging in elsewhere: OpenID Connect Core 1.0, the authorization code flow with PKCE (RFC 7636)."""
+"""Login through an external provider: OpenID Connect Core 1.0, the authorization code flow with PKCE (RFC
+7636).
+"""
 
 from __future__ import annotations
 
@@ -25,19 +27,19 @@ from gateway.core.role import Role
 # Beyond: The login fails.
 TIMEOUT_S: Final = 10.0
 ANSWER_BYTES_MAX: Final = 1 << 20
-BEGUN_MAX: Final = 200  # logins that are under way
-PATIENCE_NS: Final = 10 * 60_000_000_000  # for somebody to type a password there
-LEEWAY_S: Final = 120  # between two clocks
-RETURN: Final = "openid-return"  # the page to which browsers come back
+BEGUN_MAX: Final = 200  # maximum logins in progress
+PATIENCE_NS: Final = 10 * 60_000_000_000  # time for the user to log in at the provider
+LEEWAY_S: Final = 120  # allowed clock skew
+RETURN: Final = "openid-return"  # the page to which the provider redirects browsers
 ALGORITHMS: Final = ("RS256", "PS256", "ES256", "EdDSA", "RS384", "RS512", "ES384", "ES512")
 
 
 class OpenIdRefused(GatewayError):
-    """Nobody comes in, and why."""
+    """An OpenID login failed. The message gives the reason."""
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """Whom the provider names, and what his groups make of him here."""
+    """The user that the provider identified, and the role that their groups map to."""
 
     name: str
     role: Role
@@ -50,7 +52,7 @@ class _Begun(msgspec.Struct, frozen=True):
 
 
 class OpenId:
-    """One provider. Methods that ask it block."""
+    """The client for one OpenID provider. Methods that contact it block."""
 
     def __init__(self, settings: ConsoleOpenId, *, clock: Clock) -> None:
         self.settings: Final = settings
@@ -59,15 +61,18 @@ class OpenId:
         self._provider: Mapping[str, Any] = {}
 
     def begin(self) -> tuple[str, str]:
-        """Where to send a browser, and the state that it must bring back. Raises `OpenIdRefused`."""
+        """Start a login.
+
+        Return the authorisation URL and the state that the browser must send back. Raises `OpenIdRefused`.
+        """
         state, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
         now_ns = self._clock.monotonic_ns()
-        for key, one in list(self._begun.items()):
-            if now_ns - one.begun_ns > PATIENCE_NS or len(self._begun) >= BEGUN_MAX:
+        for key, login in list(self._begun.items()):
+            if now_ns - login.begun_ns > PATIENCE_NS or len(self._begun) >= BEGUN_MAX:
                 del self._begun[key]
         self._begun[state] = _Begun(nonce, verifier, now_ns)
         digest = hashlib.sha256(verifier.encode()).digest()
-        asked = {
+        params = {
             "response_type": "code",
             "client_id": self.settings.client,
             "redirect_uri": self._return,
@@ -78,31 +83,31 @@ class OpenId:
             "code_challenge_method": "S256",
         }
         address = str(self._described()["authorization_endpoint"])
-        return f"{address}{'&' if '?' in address else '?'}{urlencode(asked)}", state
+        return f"{address}{'&' if '?' in address else '?'}{urlencode(params)}", state
 
     def finish(self, state: str, code: str) -> Identity:
-        """Who came back. Raises `OpenIdRefused`."""
-        begun = self._begun.pop(state, None)
-        if begun is None or self._clock.monotonic_ns() - begun.begun_ns > PATIENCE_NS:
-            raise OpenIdRefused("this login was begun too long ago: try again")
+        """Exchange the authorisation code and return the user's identity. Raises `OpenIdRefused`."""
+        pending = self._begun.pop(state, None)
+        if pending is None or self._clock.monotonic_ns() - pending.begun_ns > PATIENCE_NS:
+            raise OpenIdRefused("this login has expired: try again")
         provider, settings = self._described(), self.settings
         form = {
             "grant_type": "authorization_code",
             "code": code,
             "redirect_uri": self._return,
             "client_id": settings.client,
-            "code_verifier": begun.verifier,
+            "code_verifier": pending.verifier,
         }
         headers = {}
         if settings.secret_file is not None:
             secret = read_whole(Path(settings.secret_file), SECRET_BYTES_MAX).decode().strip()
             if "client_secret_post" in provider.get("token_endpoint_auth_methods_supported", ()):
                 form["client_secret"] = secret
-            else:  # RFC 6749 §2.3.1: what every provider takes that gives secrets
-                both = f"{quote(settings.client, safe='')}:{quote(secret, safe='')}"
-                headers["Authorization"] = f"Basic {base64.b64encode(both.encode()).decode()}"
-        answer = self._ask("POST", str(provider["token_endpoint"]), form, headers)
-        claims = self._verified(str(answer.get("id_token", "")), begun.nonce, provider)
+            else:  # RFC 6749 §2.3.1: every provider that issues secrets supports HTTP Basic
+                credentials = f"{quote(settings.client, safe='')}:{quote(secret, safe='')}"
+                headers["Authorization"] = f"Basic {base64.b64encode(credentials.encode()).decode()}"
+        response = self._ask("POST", str(provider["token_endpoint"]), form, headers)
+        claims = self._verified(str(response.get("id_token", "")), pending.nonce, provider)
         return self._identity(claims)
 
     def _verified(self, token: str, nonce: str, provider: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -110,7 +115,8 @@ class OpenId:
         from joserfc.errors import JoseError
         from joserfc.jwk import KeySet
 
-        keys = KeySet.import_key_set(self._ask("GET", str(provider["jwks_uri"])))  # type: ignore[arg-type]  # checked there
+        # checked there
+        keys = KeySet.import_key_set(self._ask("GET", str(provider["jwks_uri"])))  # type: ignore[arg-type]
         registry = jwt.JWTClaimsRegistry(
             now=self._clock.wall_ns() // 1_000_000_000,
             leeway=LEEWAY_S,
@@ -121,23 +127,25 @@ class OpenId:
             nonce={"essential": True, "value": nonce},
         )
         try:
-            found = jwt.decode(token, keys, algorithms=list(ALGORITHMS))
-            registry.validate(found.claims)
+            decoded = jwt.decode(token, keys, algorithms=list(ALGORITHMS))
+            registry.validate(decoded.claims)
         except (JoseError, ValueError) as error:
-            raise OpenIdRefused(
-                f"{self.settings.issuer} answers with a token that does not hold: {error}"
-            ) from error
-        return found.claims
+            raise OpenIdRefused(f"{self.settings.issuer} returned an invalid token: {error}") from error
+        return decoded.claims
 
     def _identity(self, claims: Mapping[str, Any]) -> Identity:
         settings = self.settings
         name, groups = claims.get(settings.name_claim), claims.get(settings.groups_claim, [])
         if not isinstance(name, str) or not name.strip():
-            raise OpenIdRefused(f"{settings.issuer} gives no {settings.name_claim}: see `name_claim`")
-        own = {groups} if isinstance(groups, str) else {str(one) for one in groups or ()}
-        roles = [Role.of(role) for group, role in settings.groups.items() if group in own]
+            raise OpenIdRefused(
+                f"{settings.issuer} did not provide the claim {settings.name_claim}: see `name_claim`"
+            )
+        user_groups = (
+            {groups} if isinstance(groups, str) else {str(user_group) for user_group in groups or ()}
+        )
+        roles = [Role.of(role) for group, role in settings.groups.items() if group in user_groups]
         if not roles:
-            raise OpenIdRefused(f"{name} is in no group that may come in here")
+            raise OpenIdRefused(f"{name} is not in any group that may log in")
         return Identity(name.strip(), max(roles))
 
     @property
@@ -145,14 +153,18 @@ class OpenId:
         return f"{self.settings.url.rstrip('/')}/{RETURN}"
 
     def _described(self) -> Mapping[str, Any]:
-        """What the provider says of itself (OpenID Connect Discovery 1.0 §4)."""
+        """Return the provider's metadata, cached after the first request (OpenID Connect
+        Discovery 1.0 §4).
+        """
         if not self._provider:
             issuer = self.settings.issuer
-            found = self._ask("GET", f"{issuer.rstrip('/')}/.well-known/openid-configuration")
-            if found.get("issuer") != issuer:
-                said = str(found.get("issuer"))
-                raise OpenIdRefused(f"{issuer} calls itself {said:.200}: write `issuer` as it does")
-            self._provider = found
+            metadata = self._ask("GET", f"{issuer.rstrip('/')}/.well-known/openid-configuration")
+            if metadata.get("issuer") != issuer:
+                reported_issuer = str(metadata.get("issuer"))
+                raise OpenIdRefused(
+                    f"{issuer} reports its issuer as {reported_issuer:.200}: set `issuer` to that value"
+                )
+            self._provider = metadata
         return self._provider
 
     def _ask(
@@ -178,10 +190,14 @@ class OpenId:
                 bytes_max=ANSWER_BYTES_MAX,
                 ca=self.settings.ca,
             )
-            found = json.loads(reply.body)
+            parsed = json.loads(reply.body)
         except (*REQUEST_ERRORS, ValueError, RecursionError) as error:
-            raise OpenIdRefused(f"{host} cannot be asked: {str(error) or type(error).__name__}") from error
-        if reply.status != 200 or not isinstance(found, dict):
-            why = found.get("error_description") or found.get("error") if isinstance(found, dict) else ""
-            raise OpenIdRefused(f"{host} refuses: {reply.status} {why or reply.reason}")
-        return found
+            raise OpenIdRefused(
+                f"the request to {host} failed: {str(error) or type(error).__name__}"
+            ) from error
+        if reply.status != 200 or not isinstance(parsed, dict):
+            description = (
+                parsed.get("error_description") or parsed.get("error") if isinstance(parsed, dict) else ""
+            )
+            raise OpenIdRefused(f"{host} rejected the request: {reply.status} {description or reply.reason}")
+        return parsed

@@ -1,4 +1,4 @@
-"""Logging in at a provider: begun here, done there, and finished here."""
+"""The routes that start and finish a login at an OpenID provider."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ from gateway.api.users.store import Account
 from gateway.config.console import ConsoleOpenId
 from gateway.core.clock import Clock
 
-if TYPE_CHECKING:  # for sites that have a provider
+if TYPE_CHECKING:  # imported only for sites that have a provider
     from gateway.api.management.openid import OpenId
 
 
 class OpenIdBegun(msgspec.Struct, frozen=True, kw_only=True):
-    """Where the browser goes, and what it keeps until it comes back."""
+    """The URL to redirect the browser to, and the state that it keeps until it returns."""
 
     address: str
     state: str
 
 
 class OpenIdReturn(msgspec.Struct, frozen=True, kw_only=True):
-    """What it brings."""
+    """The code and state with which the browser returns from the provider."""
 
     code: str
     state: str
@@ -37,7 +37,7 @@ class OpenIdReturn(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OpenIdRoutes:
-    """`/openid/…`."""
+    """The routes under `/openid`."""
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class OpenIdRoutes:
         clock: Clock,
         worker: Worker,
     ) -> None:
-        """`came_in(…)`: begins a session."""
+        """`came_in(…)` starts a session for the authenticated user."""
         self._accounts: Final = accounts
         self._came_in: Final = came_in
         self._log: Final = log
@@ -57,14 +57,14 @@ class OpenIdRoutes:
         self._provider: OpenId | None = None
 
     def routes(self) -> tuple[Route, ...]:
-        """Both steps."""
+        """Return the routes that start and finish a login."""
         return (
             Route(
                 method="POST",
                 path="/openid/begin",
                 role=ANYBODY,
                 handle=self._begin,
-                summary="Begin to log in at the provider that the configuration names.",
+                summary="Start a login at the configured provider.",
                 gives=OpenIdBegun,
             ),
             Route(
@@ -72,14 +72,14 @@ class OpenIdRoutes:
                 path="/openid/finish",
                 role=ANYBODY,
                 handle=self._finish,
-                summary="Log in with what the provider gave to the browser.",
+                summary="Finish the login with the code that the provider gave to the browser.",
                 body=OpenIdReturn,
                 gives=SessionView,
             ),
         )
 
     def use(self, settings: ConsoleOpenId | None) -> None:
-        """Another provider, or none. Logins that are under way begin anew."""
+        """Set or remove the provider. If it changes, logins in progress must start again."""
         if settings is None:
             self._provider = None
         elif self._provider is None or self._provider.settings != settings:
@@ -88,7 +88,7 @@ class OpenIdRoutes:
             self._provider = OpenId(settings, clock=self._clock)
 
     def close(self) -> None:
-        """Give the thread back. Blocks."""
+        """Stop the worker thread. Blocks."""
         self._worker.close()
 
     async def _begin(self, _request: Request) -> Answer:
@@ -97,30 +97,32 @@ class OpenIdRoutes:
 
         try:
             address, state = await self._worker.run(provider.begin)
-        except OpenIdRefused as refused:
-            raise Refused(502, str(refused)) from refused
+        except OpenIdRefused as error:
+            raise Refused(502, str(error)) from error
         return answer(OpenIdBegun(address=address, state=state))
 
     async def _finish(self, request: Request) -> Answer:
-        provider, came = self._there(), request.json(OpenIdReturn)
+        provider, body = self._there(), request.json(OpenIdReturn)
         from gateway.api.management.openid import OpenIdRefused
 
         try:
-            who = await self._worker.run(lambda: provider.finish(came.state, came.code))
-        except OpenIdRefused as refused:
-            await self._log.note("openid", request.caller.peer, "log-in", why_not=str(refused))
-            raise Refused(403, str(refused)) from refused
-        known = (await self._accounts.now()).get(who.name)
-        if known is None or not known.is_external or known.role is not who.role:
-            by = Caller(name=who.name, peer=request.caller.peer)
+            identity = await self._worker.run(lambda: provider.finish(body.state, body.code))
+        except OpenIdRefused as error:
+            await self._log.note("openid", request.caller.peer, "log-in", why_not=str(error))
+            raise Refused(403, str(error)) from error
+        existing = (await self._accounts.now()).get(identity.name)
+        if existing is None or not existing.is_external or existing.role is not identity.role:
+            by = Caller(name=identity.name, peer=request.caller.peer)
             store = self._accounts.store
-            await self._accounts.change(by, "admit", who.name, lambda: store.admit(who.name, who.role))
-        account = (await self._accounts.now())[who.name]
+            await self._accounts.change(
+                by, "admit", identity.name, lambda: store.admit(identity.name, identity.role)
+            )
+        account = (await self._accounts.now())[identity.name]
         return await self._came_in(
-            request.caller, account, Login(name=who.name, password="", agent=came.agent)
+            request.caller, account, Login(name=identity.name, password="", agent=body.agent)
         )
 
     def _there(self) -> OpenId:
         if self._provider is None:
-            raise Refused(404, "the configuration names no provider: `console: {openid: …}`")
+            raise Refused(404, "no OpenID provider is configured: `console: {openid: …}`")
         return self._provider

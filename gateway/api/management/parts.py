@@ -14,7 +14,7 @@ from gateway.core.errors import InvariantError
 
 
 class ManagementParts(msgspec.Struct, frozen=True, kw_only=True):
-    """They last as long as the routes of `/api/v1`."""
+    """The shared objects of the management API. They live as long as the routes of `/api/v1`."""
 
     audit: AccessLog
     jobs: Jobs  # processes that take longer than a request

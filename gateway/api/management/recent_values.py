@@ -1,4 +1,4 @@
-"""The last minutes of every tag that is a number, for the small lines in lists."""
+"""Keeps the last few minutes of every numeric tag, for the sparklines in lists."""
 
 from __future__ import annotations
 
@@ -12,36 +12,36 @@ from gateway.api.management.wire import PlainValue
 
 EVERY_MS: Final = 6000
 SAMPLES: Final = 40
-NUMBERS_MAX: Final = 1_000_000  # 4 bytes each: sites with very many tags have shorter lines
+NUMBERS_MAX: Final = 1_000_000  # 4 bytes each; sites with very many tags get shorter sparklines
 
 
 class RecentValues:
-    """A row of numbers for each moment; NaN where there was none."""
+    """A ring buffer with one row of all tags' values per sample time. Missing values are NaN."""
 
     def __init__(self) -> None:
         self._rows: deque[array[float]] = deque(maxlen=SAMPLES)
         self._next_ms = 0
 
     def clear(self, count: int) -> None:
-        """There are other tags, so many."""
+        """Discard all samples and resize the buffer for `count` tags."""
         self._rows = deque(maxlen=max(1, min(SAMPLES, NUMBERS_MAX // max(1, count))))
         self._next_ms = 0
 
     def is_due(self, now_ms: int) -> bool:
-        """Whether `note` is to be called. A clock that was set back begins anew."""
+        """Return whether it is time to call `note`. It also is after the clock was set back."""
         return now_ms >= self._next_ms or now_ms < self._next_ms - EVERY_MS
 
     def note(self, now_ms: int, values: Iterable[PlainValue]) -> None:
-        """Of every tag, in the order of their numbers."""
+        """Record a sample of all tags' values, ordered by tag number."""
         missed = min((now_ms - self._next_ms) // EVERY_MS, SAMPLES) if self._next_ms and self._rows else 0
-        for _ in range(missed):  # nobody looked meanwhile
+        for _ in range(missed):  # fill the samples that were missed while there was no subscriber
             self._rows.append(array("f", [math.nan]) * len(self._rows[0]))
         self._next_ms = now_ms - now_ms % EVERY_MS + EVERY_MS
         self._rows.append(array("f", [_number(value) for value in values]))
 
     def of(self, number: int) -> str:
-        """Of one tag, oldest first, with commas between; nothing where there was none."""
-        return ",".join(["" if (one := row[number]) != one else f"{one:.4g}" for row in self._rows])
+        """Return one tag's samples as comma-separated text, oldest first. Missing values are empty."""
+        return ",".join(["" if (value := row[number]) != value else f"{value:.4g}" for row in self._rows])
 
 
 def _number(value: PlainValue) -> float:

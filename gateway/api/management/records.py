@@ -1,4 +1,4 @@
-"""What was logged, and who did what: for people who look into something."""
+"""Routes for searching the recent log lines and the audit log."""
 
 from __future__ import annotations
 
@@ -19,32 +19,33 @@ from gateway.pipeline.plan.spreadsheet import csv_table
 from gateway.pipeline.status.recent_logs import LogLine, RecentLogs
 
 _LEVELS: Final = ("debug", "info", "warning", "error", "critical")
-_LEFT_OUT: Final = frozenset({"bridges", "alarm-history", "traffic"})  # nobody did these
+# audit series that do not record user actions
+_LEFT_OUT: Final = frozenset({"bridges", "alarm-history", "traffic"})
 
 
 class LogQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Which lines."""
+    """A filter for log lines."""
 
-    level: Literal["debug", "info", "warning", "error", "critical"] = "info"  # and those above it
-    find: str = ""  # words that are in the line
-    after: int = 0  # number of the newest line that is known already
+    level: Literal["debug", "info", "warning", "error", "critical"] = "info"  # minimum level
+    find: str = ""  # words that the line must contain
+    after: int = 0  # return only lines with a higher number
 
 
 class LogLines(msgspec.Struct, frozen=True, kw_only=True):
-    """Newest first, of the last thousand."""
+    """The matching lines among the last thousand, newest first."""
 
     lines: list[LogLine]
 
 
 class AuditQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Which lines of the audit."""
+    """A filter for audit entries."""
 
-    find: str = ""  # words that are in a line: a person, a tag, a text
+    find: str = ""  # words that an entry must contain, such as a user or a tag
     limit: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = 200
 
 
 class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """One line of the audit."""
+    """One entry of the audit log."""
 
     time: str
     series: str  # commands, refused, interventions, alarms, users …
@@ -56,30 +57,30 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AuditEntries(msgspec.Struct, frozen=True, kw_only=True):
-    """Newest first."""
+    """The matching audit entries, newest first."""
 
     deeds: list[AuditEntry]
 
 
 class Records:
-    """`/logs` and `/audit`."""
+    """The routes `/logs` and `/audit`."""
 
     def __init__(self, logs: RecentLogs, state: Path, worker: Worker, *, zone: Callable[[], str]) -> None:
-        """`worker`: the thread that reads files. `zone`: of times in spreadsheets."""
+        """`worker` reads the files. `zone` returns the time zone for times in CSV exports."""
         self._zone: Final = zone
         self._logs: Final = logs
         self._directory: Final = state / "audit"
         self._worker: Final = worker
 
     def routes(self) -> tuple[Route, ...]:
-        """Of both."""
+        """Return the log and audit routes."""
         return (
             Route(
                 method="GET",
                 path="/logs",
                 role=Role.ENGINEER,
                 handle=self._log,
-                summary="The newest log lines.",
+                summary="Get the newest log lines.",
                 query=LogQuery,
                 gives=LogLines,
             ),
@@ -88,7 +89,7 @@ class Records:
                 path="/audit",
                 role=Role.ENGINEER,
                 handle=self._audit,
-                summary="Who did what to tags, alarms and users.",
+                summary="Search the audit log of actions on tags, alarms and users.",
                 query=AuditQuery,
                 gives=AuditEntries,
             ),
@@ -97,18 +98,18 @@ class Records:
                 path="/audit.csv",
                 role=Role.ENGINEER,
                 handle=self._table,
-                summary="The same for spreadsheets.",
+                summary="Export the audit log as CSV.",
                 query=AuditQuery,
             ),
         )
 
     async def _log(self, request: Request) -> Answer:
         query = request.fields(LogQuery)
-        levels, wanted = _LEVELS[_LEVELS.index(query.level) :], query.find.lower().split()
+        levels, terms = _LEVELS[_LEVELS.index(query.level) :], query.find.lower().split()
         lines = [
             line
             for line in self._logs.after(query.after)
-            if line.level in levels and all(word in f"{line.part} {line.text}".lower() for word in wanted)
+            if line.level in levels and all(term in f"{line.part} {line.text}".lower() for term in terms)
         ]
         return answer(LogLines(lines=lines))
 
@@ -118,31 +119,33 @@ class Records:
 
     async def _table(self, request: Request) -> Answer:
         query = request.fields(AuditQuery)
-        deeds = await self._worker.run(lambda: self.find(query.find, query.limit))
+        entries = await self._worker.run(lambda: self.find(query.find, query.limit))
         heads = [field.name for field in msgspec.structs.fields(AuditEntry)]
         zone = ZoneInfo(self._zone())
-        rows = [[_local(entry.time, zone), *(getattr(entry, head) for head in heads[1:])] for entry in deeds]
+        rows = [
+            [_local(entry.time, zone), *(getattr(entry, head) for head in heads[1:])] for entry in entries
+        ]
         table = csv_table(heads, rows)
         named = (("Content-Disposition", 'attachment; filename="audit.csv"'),)
         return Answer(200, table, "text/csv; charset=utf-8", named)
 
     def find(self, text: str, limit: int) -> list[AuditEntry]:
-        """Newest first. Blocks."""
-        wanted = text.lower().split()
-        found: list[AuditEntry] = []
+        """Return the audit entries that contain all words of `text`, newest first. Blocks."""
+        terms = text.lower().split()
+        matches: list[AuditEntry] = []
         for series in self._series():
             count = 0
             for entry in self._entries(series):
                 line = (
                     f"{entry.series} {entry.by} {entry.did} {entry.about} {entry.value} {entry.why}".lower()
                 )
-                if all(word in line for word in wanted):
-                    found.append(entry)
+                if all(term in line for term in terms):
+                    matches.append(entry)
                     count += 1
                     if count == limit:
                         break
-        found.sort(key=lambda entry: entry.time, reverse=True)
-        return found[:limit]
+        matches.sort(key=lambda entry: entry.time, reverse=True)
+        return matches[:limit]
 
     def _series(self) -> list[str]:
         try:
@@ -154,39 +157,45 @@ class Records:
         for line in newest_lines(self._directory, series):
             try:
                 yield _entry(series, msgspec.json.decode(line))
-            except msgspec.MsgspecError:  # torn by a power cut; the gateway says so at its start
+            except msgspec.MsgspecError:  # torn by a power cut; the gateway reports that at startup
                 continue
 
 
 def _local(time: str, zone: ZoneInfo) -> str:
-    """In that zone, with its offset."""
+    """Format a timestamp in the given zone, with its UTC offset."""
     try:
         return zoned_time(time, zone)
-    except ValueError:  # a line that was written by hand
+    except ValueError:  # the line was edited by hand
         return time
 
 
-def _entry(series: str, said: dict[str, Any]) -> AuditEntry:
-    """Each series has words of its own."""
-    did, outcome = said.get("did"), said.get("outcome", "")
-    if not did:
-        did = outcome
+def _entry(series: str, record: dict[str, Any]) -> AuditEntry:
+    """Convert a raw audit record to an `AuditEntry`. Each series uses its own field names."""
+    action, outcome = record.get("did"), record.get("outcome", "")
+    if not action:
+        action = outcome
     elif outcome in {"asked", "failed"}:
-        did = f"{did} ({outcome})"
+        action = f"{action} ({outcome})"
     documents = " ".join(
-        [said.get("destination", ""), *said.get("ids", ())[:5], *said.get("places", ())]
+        [record.get("destination", ""), *record.get("ids", ())[:5], *record.get("places", ())]
     ).strip()
-    step = f"{said['step']} " if said.get("step") else ""
-    value, peer = said.get("value"), said.get("peer")
+    step = f"{record['step']} " if record.get("step") else ""
+    value, peer = record.get("value"), record.get("peer")
     return AuditEntry(
-        time=str(said.get("time", "")),
+        time=str(record.get("time", "")),
         series=series,
-        by=str(said.get("by") or said.get("issuer", "")).removeprefix("user:")
+        by=str(record.get("by") or record.get("issuer", "")).removeprefix("user:")
         + (f" from {peer}" if peer else ""),
-        did=f"{step}{did}",
+        did=f"{step}{action}",
         about=str(
-            said.get("tag") or said.get("target") or said.get("alarm") or said.get("whom") or documents
+            record.get("tag")
+            or record.get("target")
+            or record.get("alarm")
+            or record.get("whom")
+            or documents
         ),
         value="" if value is None else str(value),
-        why=str(said.get("why") or said.get("reason") or said.get("comment") or said.get("why_not") or ""),
+        why=str(
+            record.get("why") or record.get("reason") or record.get("comment") or record.get("why_not") or ""
+        ),
     )

@@ -1,4 +1,4 @@
-"""Everything that the management API serves, loaded with the first request."""
+"""Assembles everything that the management API serves. It is loaded on the first request."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ CONSOLE_PREFIXES: Final = (
     f"{API}/tags",
     f"{API}/live",
     f"{API}/history.csv",
-)  # the console serves them itself
+)  # the console serves these prefixes itself
 
 
 class Resources:
@@ -57,7 +57,8 @@ class Resources:
     def __init__(self, ports: Ports, compiled: Compiled, encoding: Worker) -> None:
         """`encoding` is the thread for large responses."""
         self._ports: Final = ports
-        self._reading: Final = Worker("looking")  # never behind a check of a large configuration
+        # a separate thread, so that reads never wait for the check of a large configuration
+        self._reading: Final = Worker("looking")
         self._configuring: Final = Worker("configuration")
         self.access: Final = Access(ports.state, clock=ports.clock, filesystem=ports.filesystem)
         self.use(compiled)
@@ -81,12 +82,12 @@ class Resources:
         self.router: Final = Router(routes, feature_routes(ports), reserved=CONSOLE_PREFIXES)
 
     def use(self, compiled: Compiled) -> None:
-        """Use this configuration from now on."""
+        """Apply a new configuration."""
         self._compiled = compiled
         self.access.use(compiled.site.console)
 
     def close(self) -> None:
-        """End the threads."""
+        """Stop the worker threads."""
         self.access.close()
         self._configuring.close()
         self._reading.close()
@@ -115,24 +116,31 @@ class Resources:
             path="/openapi.json",
             role=ANYBODY,
             handle=self._describe,
-            summary="This API, as OpenAPI 3.1 describes it.",
+            summary="Get the OpenAPI 3.1 description of this API.",
         )
 
     def _configuration_routes(self) -> Iterator[Route]:
         ports, worker, log = self._ports, self._configuring, self.access.log
-        home = ports.host(Configuration).directory
+        config_dir = ports.host(Configuration).directory
 
         @cache
         def files() -> ConfigurationFiles:
-            return ConfigurationFiles(ports.filesystem, home, ports.state)
+            return ConfigurationFiles(ports.filesystem, config_dir, ports.state)
 
         changes = configuration_resource(ports, files, worker=worker, log=log)
         yield from DiscoveryResource(
-            self.parts.jobs, home=home, driver_of=self._driver_of, files=files, worker=self._reading, log=log
+            self.parts.jobs,
+            home=config_dir,
+            driver_of=self._driver_of,
+            files=files,
+            worker=self._reading,
+            log=log,
         ).routes()
         yield from changes.routes()
-        yield from SecretsResource(home, ports.state, worker=worker, take_over=changes.change_secret).routes()
-        yield from TranslationResource(home, compiled=lambda: self._compiled, worker=worker).routes()
+        yield from SecretsResource(
+            config_dir, ports.state, worker=worker, take_over=changes.change_secret
+        ).routes()
+        yield from TranslationResource(config_dir, compiled=lambda: self._compiled, worker=worker).routes()
 
     def _time_zone(self) -> str:
         return self._compiled.site.time_zone or machine_zone()
@@ -150,7 +158,7 @@ class Resources:
         )
 
     def _describable(self, routes: Iterable[Route]) -> Iterator[Route]:
-        """Leave out the routes of features whose types have no JSON Schema."""
+        """Yield the routes, skipping those of features whose types have no JSON Schema."""
         from gateway.api.management.openapi import document
 
         for route in routes:

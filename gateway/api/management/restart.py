@@ -18,17 +18,17 @@ from gateway.core.tasks import Launch
 
 _log = logging.getLogger("gateway.management")
 
-RESPOND_S: Final = 0.3  # lets the response reach the client
+RESPOND_S: Final = 0.3  # delay that lets the response reach the client
 
 
 class RestartView(msgspec.Struct, frozen=True, kw_only=True):
-    """The sections that have changed and apply at the next start."""
+    """The sections that have changed and take effect at the next start."""
 
     pending: tuple[str, ...]
 
 
 class RestartRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An empty object."""
+    """The body of a restart request: an empty object."""
 
 
 class RestartRoutes:
@@ -60,7 +60,7 @@ class RestartRoutes:
                 path="/restart",
                 role=Role.VIEWER,
                 handle=self._show,
-                summary="Whether a restart is pending.",
+                summary="Get the changed sections that need a restart.",
                 gives=RestartView,
             ),
             Route(
@@ -68,7 +68,8 @@ class RestartRoutes:
                 path="/restart",
                 role=Role.ENGINEER,
                 handle=self._post,
-                summary="Restart the gateway. 409: a change is on trial. 422: the configuration has errors.",
+                summary="Restart the gateway. 409: a change is pending confirmation. 422: the configuration "
+                "has errors.",
                 body=RestartRequest,
                 gives=RestartView,
             ),
@@ -80,9 +81,7 @@ class RestartRoutes:
     async def _post(self, request: Request) -> Answer:
         request.json(RestartRequest)  # a malformed request restarts nothing
         if errors := await self._errors():
-            raise Refused(
-                422, f"the gateway would not start again, the configuration has errors: {errors[0]}"
-            )
+            raise Refused(422, f"cannot restart because the configuration has errors: {errors[0]}")
         try:
             self._transaction.require_idle()
         except TransactionConflict as error:

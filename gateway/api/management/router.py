@@ -1,4 +1,4 @@
-"""Passes a request to `/api/v1` to its route, if the caller may call it."""
+"""Authorises requests to `/api/v1` and passes them to their routes."""
 
 from __future__ import annotations
 
@@ -18,12 +18,15 @@ from gateway.core.errors import InvariantError
 from gateway.core.large_json import count_values
 from gateway.core.role import Role
 
-LOCKED: Final = "locked"  # what pages look for: they go on after the password
+LOCKED: Final = "locked"  # pages check for this value, and resume after the password is entered
 _log = logging.getLogger("gateway.management")
 
 
 async def _has_too_many_values(body: bytes) -> bool:
-    """Count in slices, because decoding millions of values would hold the event loop for seconds."""
+    """Return whether a JSON body has too many values.
+
+    It counts in slices, because decoding millions would block the event loop for seconds.
+    """
     pacer, total = Pacer(), 0
     for values in count_values(body):
         total += values
@@ -34,7 +37,7 @@ async def _has_too_many_values(body: bytes) -> bool:
 
 
 class Router:
-    """Checks each request against the declaration of its route. Never raises for what a client sends."""
+    """Checks each request against the declaration of its route. Never raises for invalid client input."""
 
     def __init__(
         self,
@@ -47,7 +50,7 @@ class Router:
         self.table: Final = RouteTable(API, routes, of_features, reserved=reserved)
 
     async def answer(self, request: Request) -> Answer:
-        """What the route says, or why not."""
+        """Return the route's response, or an error response."""
         try:
             route, variables = self._find(request)
             if len(request.body) > VALUES_MAX and await _has_too_many_values(request.body):
@@ -59,16 +62,16 @@ class Router:
                 raise TypeError(f"{route} takes an upload, which only the control socket can pass on")
             with stray_cancellation_as_error():
                 return checked_answer(await cast("Awaitable[Answer]", result))
-        except Refused as refused:
-            return refused.answer()
+        except Refused as error:
+            return error.answer()
         except InvariantError:
             raise
-        except (Exception, SystemExit):  # noqa: BLE001 - it is logged whole; the console goes on
-            where = {"method": request.method, "path": request.path}
+        except (Exception, SystemExit):  # noqa: BLE001 - the traceback is logged; the console keeps working
+            log_fields = {"method": request.method, "path": request.path}
             if feature := self.table.feature_of(API + request.path):
-                where["feature"] = feature
-            _log.exception("cannot answer a request", extra=where)
-            return Refused(500, "the log of the gateway has the details").answer()
+                log_fields["feature"] = feature
+            _log.exception("request failed", extra=log_fields)
+            return Refused(500, "see the gateway log for details").answer()
 
     def _find(self, request: Request) -> tuple[Route, dict[str, str]]:
         segments = [unquote(segment) for segment in f"{API}/{request.path.strip('/')}".split("/")[1:]]
@@ -80,14 +83,16 @@ class Router:
         if request.method not in routes:
             allowed = ", ".join(routes)
             raise Refused(
-                405, f"{request.method} is not served here", expected=allowed, headers=(("Allow", allowed),)
+                405, f"{request.method} is not allowed here", expected=allowed, headers=(("Allow", allowed),)
             )
         route, caller = routes[request.method], request.caller
         if not (caller.is_locked and route.for_locked):
             _judge(caller, route.role)
         _judge_display(caller, route)
         if caller.kind == APPLICATION and Listener.APPLICATION not in route.served:
-            raise Refused(403, f"{caller.name} is an application: it has no part in this")
+            raise Refused(
+                403, f"{caller.name} is an application: this route is not available to applications"
+            )
         return route, self.table.variables(route, values)
 
 
@@ -95,17 +100,22 @@ def _judge(caller: Caller, needed: Role | None) -> None:
     if needed is None:
         return
     if caller.is_locked:
-        raise Refused(401, "this session is locked: type your password again", found=LOCKED)
+        raise Refused(401, "this session is locked: enter your password again", found=LOCKED)
     if caller.role is None:
         raise Refused(401, "log in, or send the header `Authorization: Bearer TOKEN`")
     if caller.role < needed:
-        found = caller.role.name.lower()
+        role_name = caller.role.name.lower()
         raise Refused(
-            403, f"{caller.name} is {found}", found=found, expected=f"{needed.name.lower()} or above"
+            403,
+            f"{caller.name} has the role {role_name}",
+            found=role_name,
+            expected=f"{needed.name.lower()} or above",
         )
 
 
 def _judge_display(caller: Caller, route: Route) -> None:
-    """Nobody stands in front of it whom the audit could name."""
+    """Reject changes from a display, because there is no user whom the audit log could name."""
     if caller.kind == "display" and route.method != "GET" and not route.for_displays:
-        raise Refused(403, f"{caller.name} is a display: it only looks", found="display", expected="a person")
+        raise Refused(
+            403, f"{caller.name} is a display, which is view-only", found="display", expected="a person"
+        )

@@ -1,4 +1,6 @@
-"""The gateway's side of its console: a local socket, behind which session and role judge everything."""
+"""The gateway's side of the console: a local socket on which every request is authorised by
+session and role.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +39,7 @@ from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.schedule import GRID_NS
 from gateway.pipeline.plan.compiled import Compiled
 
-if TYPE_CHECKING:  # loaded with the first console
+if TYPE_CHECKING:  # imported when the first console connects
     from gateway.api.management.live import LiveChanges
     from gateway.api.management.parts import ManagementParts
     from gateway.api.management.resources import Resources
@@ -46,9 +48,9 @@ _log = logging.getLogger("gateway.management")
 
 CONSOLES_MAX: Final = 8
 _DAY_MS: Final = 86_400_000
-WARN_BEFORE_MS: Final = 14 * _DAY_MS  # a self-made one is renewed earlier
+WARN_BEFORE_MS: Final = 14 * _DAY_MS  # a generated certificate is renewed before this
 TELL_EVERY_S: Final = 1.0
-MODE: Final = 0o666  # whoever connects is judged by who he is
+MODE: Final = 0o666  # peers are authorised by their user ID, not by file permissions
 CONSOLE_USER: Final = "edge-gateway-console"
 STORAGE_USER: Final = "edge-gateway-storage"
 
@@ -57,15 +59,15 @@ class StoragePart(Protocol):
     """The service whose process connects to this socket on behalf of applications."""
 
     def heard(self, process: Channel, state: StorageState) -> None:
-        """How its process is."""
+        """Record the state that the storage process has reported."""
         ...
 
-    def noted(self, note: AccessNote) -> None:
-        """What it has for the audit."""
+    def noted(self, entry: AccessNote) -> None:
+        """Write an audit entry from the storage process."""
         ...
 
     def left(self, process: Channel) -> None:
-        """The process has gone, if it was one."""
+        """Handle the disconnection of a channel, which may be that of the storage process."""
         ...
 
     async def ask_process(self, method: str, path: str, body: bytes, by: str) -> Answer:
@@ -74,7 +76,7 @@ class StoragePart(Protocol):
 
 
 class ManagementService(Service[Compiled]):
-    """Answers consoles, and tells them once a second what changed."""
+    """Handles the requests of consoles, and sends them the tag changes once per second."""
 
     def __init__(self, ports: Ports) -> None:
         self._ports: Final = ports
@@ -82,7 +84,7 @@ class ManagementService(Service[Compiled]):
         self._launch: Final = ports.supervisor.launch
         self._path: Final = console_socket(ports.state)
         self._told_pending: tuple[str, ...] = ()
-        self._tally: AlarmTally | None = None  # as it was told last
+        self._tally: AlarmTally | None = None  # the alarm counts last sent
         self._compiled: Compiled
         self._server: asyncio.Server | None = None
         self._channels: Final[set[Channel]] = set()
@@ -94,15 +96,15 @@ class ManagementService(Service[Compiled]):
         self._is_telling = False
         self._worker: Final = Worker("management")
 
-    # Life
+    # Life cycle
 
     async def start(self, section: Compiled) -> None:
-        """Listen."""
+        """Start listening on the console socket."""
         self._compiled = section
         self._server = await open_control_socket(self._accept, self._path, backlog=CONSOLES_MAX, mode=MODE)
 
     async def reload(self, section: Compiled) -> bool:
-        """Consoles are told of other tags."""
+        """Apply a new configuration, and send changed settings to the consoles."""
         if (settings := self._settings(section.site)) != self._settings(self._compiled.site):
             for channel in self._channels:
                 channel.send(settings)
@@ -114,7 +116,7 @@ class ManagementService(Service[Compiled]):
         return True
 
     def each_second(self) -> None:
-        """Notify the consoles when a restart becomes pending, or no longer is."""
+        """Notify the consoles when the set of sections that need a restart changes."""
         if (pending := tuple(self._ports.host(Configuration).restart_pending())) != self._told_pending:
             self._told_pending = pending
             for channel in self._channels:
@@ -124,7 +126,7 @@ class ManagementService(Service[Compiled]):
         return msgspec.structs.replace(_settings(site), restart_pending=self._told_pending)
 
     async def stop(self) -> None:
-        """End every connection."""
+        """Stop listening and close all connections."""
         if self._server is not None:
             self._server.close()
             self._path.unlink(missing_ok=True)
@@ -148,27 +150,30 @@ class ManagementService(Service[Compiled]):
         return channel
 
     def _objection(self, transport: asyncio.BaseTransport) -> str:
-        """Who may be a console: this gateway's user, root, and the user of the console's service."""
+        """Return why a peer may not connect, or an empty string.
+
+        The gateway's user, root, and the users of the console and storage services may connect.
+        """
         if len(self._channels) > CONSOLES_MAX:
-            return f"{CONSOLES_MAX} consoles are connected"
+            return f"too many consoles are connected (limit {CONSOLES_MAX})"
         user = user_behind(transport)
         is_known = user in {CONSOLE_USER, STORAGE_USER} or _is_own(transport)
-        return "" if is_known else f"{user} may not be a console"
+        return "" if is_known else f"user {user} may not connect as a console"
 
-    # What it tells of itself
+    # Status reporting
 
     def status(self) -> object:
-        """Addresses of consoles, for people."""
+        """Return the URLs of the running consoles, or None if there are none."""
         return [state.url for state in self._consoles.values() if not state.fault] or None
 
     def health(self) -> ServiceHealth:
-        """A certificate that ends soon cuts people off."""
+        """Return warnings about unserved routes, audit failures and console certificates that expire soon."""
         now_ms = self._clock.wall_ns() // 1_000_000
-        fault = "" if self._resources is None else self._resources.access.log.fault
+        audit_error = "" if self._resources is None else self._resources.access.log.fault
         return ServiceHealth(
             warnings=(
                 *(() if self._resources is None else self._resources.router.table.faults),
-                *([f"who comes in to the console cannot be written down: {fault}"] if fault else []),
+                *([f"cannot write console logins to the audit log: {audit_error}"] if audit_error else []),
                 *[
                     f"the certificate of {state.url} {ending(state.certificate_ends_ms - now_ms)}"
                     for state in self._consoles.values()
@@ -178,7 +183,7 @@ class ManagementService(Service[Compiled]):
         )
 
     def components(self) -> Iterator[Component]:
-        """Report whether each connected console listens, and how full its listener is."""
+        """Yield a health component for each connected console, with the load of its listener."""
         for number, state in enumerate(self._consoles.values(), 1):
             name = "console" if number == 1 else f"console {number}"
             yield Component(
@@ -189,23 +194,25 @@ class ManagementService(Service[Compiled]):
                 listener=state.listener,
             )
 
-    # As `Management`
+    # `Management` implementation
 
-    async def answer(self, ask: Ask) -> Answer:
+    async def answer(self, request: Ask) -> Answer:
         """Identify the caller, and pass the request to its route."""
         resources = self._loaded()
         access, has_proxy = resources.access, self._compiled.site.console.proxy is not None
         try:
-            if ask.application:
-                caller = Caller(name=ask.application, role=Role.VIEWER, peer=ask.peer, kind=APPLICATION)
-            elif ask.proxy_user and has_proxy:
-                caller = await access.user(ask.proxy_user, ask.peer)
+            if request.application:
+                caller = Caller(
+                    name=request.application, role=Role.VIEWER, peer=request.peer, kind=APPLICATION
+                )
+            elif request.proxy_user and has_proxy:
+                caller = await access.user(request.proxy_user, request.peer)
             else:
-                caller = await access.caller(ask.credential, ask.peer)
-        except Refused as refused:
-            return refused.answer()
-        listener = Listener.APPLICATION if ask.application else Listener.API
-        return await resources.router.answer(request_of(ask, caller=caller, listener=listener))
+                caller = await access.caller(request.credential, request.peer)
+        except Refused as error:
+            return error.answer()
+        listener = Listener.APPLICATION if request.application else Listener.API
+        return await resources.router.answer(request_of(request, caller=caller, listener=listener))
 
     def management_parts(self) -> ManagementParts:
         """Return the parts that the routes of features may use."""
@@ -222,7 +229,7 @@ class ManagementService(Service[Compiled]):
         return self._ports.service(StoragePart, running_only=False)
 
     def follow(self, channel: Channel, *, is_wanted: bool) -> None:
-        """Tell it, or not."""
+        """Subscribe a channel to tag changes, or unsubscribe it."""
         if not is_wanted:
             self._followers.discard(channel)
             return
@@ -240,24 +247,27 @@ class ManagementService(Service[Compiled]):
             self._launch("live values", self._tell())
 
     def heard(self, channel: Channel, state: ConsoleState) -> None:
-        """Where people find it, and until when its certificate holds."""
+        """Record a console's state, including its URL and certificate expiry."""
         self._consoles[channel] = state
 
     def heard_storage(self, channel: Channel, state: StorageState) -> None:
-        """As `StoragePart.heard`. Without that section it is to end."""
+        """Pass the storage platform's state to its service.
+
+        If the site has no storage section, tell the platform to stop.
+        """
         storage = self._storage()
         if storage is None:
             channel.send(StorageSettings())
         else:
             storage.heard(channel, state)
 
-    def noted(self, note: AccessNote) -> None:
-        """As `StoragePart.noted`."""
+    def noted(self, entry: AccessNote) -> None:
+        """Pass an audit entry from the storage platform to its service."""
         if (storage := self._storage()) is not None:
-            storage.noted(note)
+            storage.noted(entry)
 
     def left(self, channel: Channel) -> None:
-        """Nothing is kept of it."""
+        """Remove a channel that has disconnected."""
         if (storage := self._storage()) is not None:
             storage.left(channel)
         self._consoles.pop(channel, None)
@@ -265,14 +275,15 @@ class ManagementService(Service[Compiled]):
         self._followers.discard(channel)
 
     async def _tell(self) -> None:
-        """While anybody wants to know."""
+        """Send tag and alarm changes periodically, for as long as there are subscribers."""
         live = self._live
         assert live is not None
         try:
             while self._followers:
                 await self._tell_tags(live)
                 self._tell_alarms()
-                if all(one.takes_more for one in self._followers):  # else what changed waits until all can
+                # otherwise the changes wait until all subscribers can accept them
+                if all(follower.takes_more for follower in self._followers):
                     changes = live.changes()
                     for channel in self._followers:
                         if channel.catalogue == changes.catalogue:
@@ -282,23 +293,27 @@ class ManagementService(Service[Compiled]):
             self._is_telling = False
 
     def _tell_alarms(self) -> None:
-        """How many there are, where that is new."""
+        """Send the alarm counts to the subscribers if they have changed."""
         alarms = self._ports.service(Alarms)
-        listed = () if alarms is None else [one for one in alarms.current() if not one.is_silenced_by_people]
-        tally = AlarmTally(
-            active=sum(one.is_active for one in listed),
-            unacknowledged=sum(not one.is_acknowledged for one in listed),
-            urgent=sum(one.priority is AlarmPriority.URGENT for one in listed),
-            newest=max((one.onset_sequence for one in listed if not one.is_acknowledged), default=0),
+        listed = (
+            () if alarms is None else [alarm for alarm in alarms.current() if not alarm.is_silenced_by_people]
         )
-        if tally != self._tally:
-            self._tally = tally
+        counts = AlarmTally(
+            active=sum(alarm.is_active for alarm in listed),
+            unacknowledged=sum(not alarm.is_acknowledged for alarm in listed),
+            urgent=sum(alarm.priority is AlarmPriority.URGENT for alarm in listed),
+            newest=max((alarm.onset_sequence for alarm in listed if not alarm.is_acknowledged), default=0),
+        )
+        if counts != self._tally:
+            self._tally = counts
             for channel in self._followers:
-                channel.send(tally)
+                channel.send(counts)
 
     async def _tell_tags(self, live: LiveChanges) -> None:
-        """Who knows other tags, or none, gets all there are, and every value next."""
-        if all(one.catalogue == live.catalogue for one in self._followers):
+        """Send the catalogue to each subscriber that does not have the current one, then
+        resend all values.
+        """
+        if all(follower.catalogue == live.catalogue for follower in self._followers):
             return
         from gateway.api.management.catalogue import catalogue
 
@@ -319,14 +334,18 @@ def _is_own(transport: asyncio.BaseTransport) -> bool:
 
 
 def _speaks_for(transport: asyncio.BaseTransport) -> ProgramRole:
-    """A console asks for people, the storage platform for applications, who started the gateway for both."""
+    """Return whom a peer may represent: a console users, the storage platform applications, and root or the
+    gateway's user both.
+    """
     if _is_own(transport):
         return ProgramRole.BOTH
     return ProgramRole.APPLICATIONS if user_behind(transport) == STORAGE_USER else ProgramRole.PEOPLE
 
 
 def _wait_s(now_ns: int) -> float:
-    """To the next telling, between two starts of scans: what they bring does not wait for it."""
+    """Return the delay until the next update, which falls midway between scan starts so that it does not
+    delay their values.
+    """
     behind_ns = (now_ns - GRID_NS // 2) % GRID_NS
     return TELL_EVERY_S - behind_ns / 1e9
 
@@ -342,16 +361,16 @@ def _settings(site: Site) -> Settings:
         proxy_addresses=() if proxy is None else tuple(proxy.addresses),
         proxy_user_header="" if proxy is None else proxy.user_header,
         openid_label="" if section.openid is None else section.openid.label,
-        has_documents="documents" in site.sections,  # users can be given the right to read them
+        has_documents="documents" in site.sections,  # users can be given the permission to read documents
         sections=tuple(sorted(site.sections)),
     )
 
 
 def ending(left_ms: int) -> str:
-    """What becomes of a certificate that holds for so long."""
-    return f"ends in {left_ms // _DAY_MS} days" if left_ms > 0 else "has ended"
+    """Describe the expiry of a certificate with `left_ms` of validity remaining."""
+    return f"expires in {left_ms // _DAY_MS} days" if left_ms > 0 else "has expired"
 
 
 def shown_groups(compiled: Compiled) -> list[Any]:
-    """Tags that people see, in the order of the catalogue."""
+    """Return the layouts of the tags that users see, in catalogue order."""
     return [layout for layout in compiled.layouts if not layout.is_inner]
