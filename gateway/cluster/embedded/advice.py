@@ -1,4 +1,4 @@
-"""What people are to type where a member cannot take part any more."""
+"""Recovery instructions for the operator when a member can no longer take part in its cluster."""
 
 from __future__ import annotations
 
@@ -10,26 +10,29 @@ from gateway.cluster.embedded.birth import DIRECTORY
 
 
 def advice_for(config: Path, section: ClusterSection, state: Path) -> Advice:
-    """For this member. `config`: the directory of the configuration."""
-    own = section.member
+    """Return the recovery instructions for this member. `config` is the configuration directory."""
+    member_id = section.member
     join = (
-        f"give this gateway a number that was never used instead of {own}, in `cluster` of all gateways, and"
-        f" have them reload; then `gateway cluster join {config} --state {state}` here, and start it again"
+        f"replace this gateway's member number {member_id} with one that was never used, in `cluster` on all "
+        f"gateways, and reload them; then run `gateway cluster join {config} --state {state}` here and "
+        "restart this gateway"
     )
     lost = (
-        ". Where no majority is left for good, `gateway cluster snapshot --help` says how to begin anew with"
-        " what is on the disks"
+        ". If the majority is permanently lost, `gateway cluster snapshot --help` explains how to start a "
+        "new cluster from the data on disk"
     )
-    where = "on one other after the other" if section.algorithm == "pbft" else "on the member that leads"
-    again = f"`gateway cluster join {config} --state {state}`"
+    run_where = "on each of the other members in turn" if section.algorithm == "pbft" else "on the leader"
+    rejoin_command = f"`gateway cluster join {config} --state {state}`"
     if section.algorithm == "pbft":  # `join` needs four other members
-        again = f"`gateway cluster restore FILE {config} --state {state}` with the same FILE as the others"
+        rejoin_command = (
+            f"`gateway cluster restore FILE {config} --state {state}` with the same FILE as the others"
+        )
     return Advice(
-        forgotten=f"To take part again: `gateway cluster remove {own}` {where}; {join}{lost}",
-        removed=f"To take part again: {join}. Else remove `cluster` from its configuration",
+        forgotten=f"To rejoin: run `gateway cluster remove {member_id}` {run_where}; {join}{lost}",
+        removed=f"To rejoin: {join}. Otherwise remove `cluster` from its configuration",
         replaced=(
-            f"To take part again: stop this gateway, `mv {state / DIRECTORY} {state / DIRECTORY}.old`,"
-            f" {again}, and start it. Member {own} must be in `members` of all gateways. Writes that only"
-            " this member has are not taken over"
+            f"To rejoin: stop this gateway, run `mv {state / DIRECTORY} {state / DIRECTORY}.old` "
+            f"and {rejoin_command}, then start it. Member {member_id} must be in `members` on all gateways. "
+            "Writes that only this member has are not carried over"
         ),
     )

@@ -1,4 +1,4 @@
-"""Changes of the store that the agent of this site has to make, for people who ask a gateway for them."""
+"""Writes requested through a gateway that only this site's agent may make."""
 
 from __future__ import annotations
 
@@ -15,51 +15,54 @@ from gateway.cluster.wire.frames import Reply
 from gateway.cluster.wire.watch import Compacted, Course
 from gateway.core.clock import Clock
 
-STORE_NS: Final = 10_000_000_000  # for each answer of the store itself
-_UNSURE: Final = "the sites have not answered yet"
+STORE_NS: Final = 10_000_000_000  # timeout for each request to the store
+_UNSURE: Final = "the sites have not responded yet"
 
 
 class AgentWrite:
-    """`begin` it, once: `answered` is called exactly once."""
+    """One write forwarded to the site agent.
+
+    Call `begin` once; the result callback is called exactly once.
+    """
 
     def __init__(
         self,
         member: Member,
         watchers: Watchers,
         operation: Put | Delete,
-        answered: Answered,
+        on_result: Answered,
         *,
         clock: Clock,
         wake: Callable[[], None],
     ) -> None:
-        """`wake`: has the member go on with what is asked of it."""
+        """Initialise the write. `wake` makes the member process its pending requests."""
         self._member: Final = member
         self._watchers: Final = watchers
         self._operation: Final = operation
-        self._answered: Final = answered
+        self._answered: Final = on_result
         self._clock: Final = clock
         self._wake: Final = wake
         self._name: Final = secrets.token_hex(8).encode()
         self._until_ns: Final = clock.monotonic_ns() + int(ANSWER_S * 1e9)
-        self._left_at = 0  # revision
-        self._is_passed = False  # it may be on its way to another site, so it cannot be withdrawn
+        self._left_at = 0  # revision at which the request was stored
+        self._is_passed = False  # may have been forwarded to another site, so it cannot be withdrawn
         self._course = Course(WRITTEN + self._name, b"", after=0)
 
     def begin(self) -> None:
-        """Leave it for the agent."""
+        """Store the request for the agent to pick up."""
         self._ask(asking(self._name, self._operation), self._left)
 
-    def _ask(self, operation: Operation, answered: Answered) -> None:
+    def _ask(self, operation: Operation, on_result: Answered) -> None:
         now_ns = self._clock.monotonic_ns()
-        self._member.ask(operation, answered, now_ns, until_ns=now_ns + STORE_NS)
+        self._member.ask(operation, on_result, now_ns, until_ns=now_ns + STORE_NS)
         self._wake()
 
-    def _left(self, answer: Answer) -> None:
-        if not isinstance(answer, Outcome) or answer.error:
-            self._answered(Unknown(_UNSURE) if self._is_passed else answer)
+    def _left(self, response: Answer) -> None:
+        if not isinstance(response, Outcome) or response.error:
+            self._answered(Unknown(_UNSURE) if self._is_passed else response)
             return
-        self._left_at = answer.revision
-        self._course = Course(WRITTEN + self._name, b"", after=answer.revision)
+        self._left_at = response.revision
+        self._course = Course(WRITTEN + self._name, b"", after=response.revision)
         self._wait()
 
     def _wait(self) -> None:
@@ -71,10 +74,13 @@ class AgentWrite:
         else:
             self._ask(taking_back(self._name, self._left_at), self._taken_back)
 
-    def _taken_back(self, answer: Answer) -> None:
-        if isinstance(answer, Outcome) and answer.is_done:
-            text = "no member speaks for this site now, and only its agent writes this: nothing was written"
-            self._answered(Outcome(answer.revision, is_done=False, error=text))
+    def _taken_back(self, response: Answer) -> None:
+        if isinstance(response, Outcome) and response.is_done:
+            text = (
+                "no member is currently the agent for this site, and only the agent can write this key: "
+                "nothing was written"
+            )
+            self._answered(Outcome(response.revision, is_done=False, error=text))
         else:
             self._answered(Unknown(_UNSURE))
 
@@ -95,17 +101,19 @@ class AgentWrite:
         self._wait()
 
     def _tell(self, value: bytes, revision: int) -> None:
-        answer = decode_answer(value)
-        if answer.is_returned:
-            self._is_passed = answer.passed is not None
-            self._ask(resubmitting(self._name, self._operation, answer, revision), self._left)
+        response = decode_answer(value)
+        if response.is_returned:
+            self._is_passed = response.passed is not None
+            self._ask(resubmitting(self._name, self._operation, response, revision), self._left)
             return
         self._ask(Delete(WRITTEN + self._name), _ignore)
-        if answer.error and not answer.is_sure:
-            self._answered(Unknown(answer.error))
+        if response.error and not response.is_sure:
+            self._answered(Unknown(response.error))
         else:
-            self._answered(Outcome(answer.revision or revision, answer.is_done, answer.count, answer.error))
+            self._answered(
+                Outcome(response.revision or revision, response.is_done, response.count, response.error)
+            )
 
 
-def _ignore(_answer: Answer) -> None:
-    """The agent takes the answer away some day."""
+def _ignore(_response: Answer) -> None:
+    """Ignore the result. The agent eventually deletes a leftover response."""

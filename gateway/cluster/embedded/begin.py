@@ -1,4 +1,4 @@
-"""How a gateway becomes a member of a cluster, before it runs."""
+"""Initialisation of a gateway's state directory as a cluster member, before the gateway runs."""
 
 from __future__ import annotations
 
@@ -24,54 +24,54 @@ from gateway.pipeline.plan.kinds import kinds
 
 
 def begin(config: Path, state: Path | None, *, is_joining: bool, snapshot: Path | None = None) -> str:
-    """What was done, for people. Raises `GatewayError` where there is a member already."""
+    """Create the member's state and return a summary. Raise `GatewayError` if a member already exists."""
     section = load(config, kinds()).section(ClusterSection)
     if section is None:
         raise ConfigError(
-            f"{config}: no section `cluster`, expected cluster: {{name: …, member: …, members: …}}"
+            f"{config}: no `cluster` section, expected cluster: {{name: …, member: …, members: …}}"
         )
-    home = state or usual_state(config)
+    state_dir = state or usual_state(config)
     filesystem = RealFileSystem()
-    file = birth_file(filesystem, home)
-    aside = ""
-    if is_begun(filesystem, home):
+    file = birth_file(filesystem, state_dir)
+    moved_note = ""
+    if is_begun(filesystem, state_dir):
         if not is_joining or (before := _number_of(file)) in {None, section.member}:
             raise GatewayError(
-                f"{home / DIRECTORY}: a member of a cluster is there already: nothing is changed. Where it is"
-                f" not needed any more, move it away first: mv {home / DIRECTORY} {home / DIRECTORY}.old"
+                f"{state_dir / DIRECTORY}: a cluster member already exists, nothing was changed. If it is no "
+                f"longer needed, move it first: mv {state_dir / DIRECTORY} {state_dir / DIRECTORY}.old"
             )
-        aside = _set_aside(home, f"{DIRECTORY}.member-{before}")
-    filesystem.make_directory(home / DIRECTORY)
+        moved_note = _set_aside(state_dir, f"{DIRECTORY}.member-{before}")
+    filesystem.make_directory(state_dir / DIRECTORY)
     others = tuple(number for number in section.members if number != section.member)
     if is_joining and not others:
         raise ConfigError(
-            f"{config}: members: found this one only, expected those of the cluster that it joins"
+            f"{config}: members: found only this member, expected the members of the cluster to join"
         )
     if is_joining and section.algorithm == "pbft" and len(others) < DOUBTERS_MIN:
         raise ConfigError(
-            f"{config}: members: found {len(others)} beside this one, expected all of the cluster that it"
-            f" joins: {DOUBTERS_MIN} or more"
+            f"{config}: members: found {len(others)} other members, expected all members of the cluster to "
+            f"join: {DOUBTERS_MIN} or more"
         )
     first = others if is_joining else tuple(section.members)
     origin = None if is_joining else ""
     if snapshot is not None:
-        origin = _restore(snapshot, Snapshots(home / DIRECTORY / "snapshots", filesystem), first)
-    begin_runs(filesystem, home / DIRECTORY, origin=origin)
+        origin = _restore(snapshot, Snapshots(state_dir / DIRECTORY / "snapshots", filesystem), first)
+    begin_runs(filesystem, state_dir / DIRECTORY, origin=origin)
     birth = Birth(
         section.name, section.member, tuple(sorted(first)), is_joining, section.algorithm, keeps_runs=True
     )
     file.write(msgspec.json.encode(birth))
-    for path in (home / DIRECTORY, *(home / DIRECTORY).rglob("*")):
+    for path in (state_dir / DIRECTORY, *(state_dir / DIRECTORY).rglob("*")):
         give_to_owner(path)
-    what = "joins" if is_joining else "begins with" if snapshot is None else f"begins with {snapshot} and"
+    action = "joins" if is_joining else "starts with" if snapshot is None else f"starts with {snapshot} and"
     names = ", ".join(map(str, birth.first))
     survives = survivors(section.algorithm, len(birth.first))
-    warning = "" if is_joining or survives else "; no member may fail: that takes three"
-    return f"member {section.member} of {section.name} {what} members {names}{warning}{aside}"
+    warning = "" if is_joining or survives else "; no member may fail: fault tolerance needs three members"
+    return f"member {section.member} of {section.name} {action} members {names}{warning}{moved_note}"
 
 
 def _number_of(file: WholeFile) -> int | None:
-    """Which member that was; None where it cannot be read."""
+    """Return the member number stored in `file`, or None if it cannot be read."""
     try:
         data = file.read()
         return None if data is None else msgspec.json.decode(data, type=Birth).member
@@ -79,22 +79,25 @@ def _number_of(file: WholeFile) -> int | None:
         return None
 
 
-def _set_aside(home: Path, name: str) -> str:
-    """Keep what an earlier member had here; what was done, for people. Raises `GatewayError`."""
-    to = home / name
+def _set_aside(state_dir: Path, name: str) -> str:
+    """Rename the previous member's directory to `name` and return a note for the operator.
+
+    Raise `GatewayError`.
+    """
+    to = state_dir / name
     if to.exists():
         raise GatewayError(
-            f"{to}: is there already, and {home / DIRECTORY} would go there: move one of them away"
+            f"cannot move {state_dir / DIRECTORY} to {to}, which already exists: move one of them elsewhere"
         )
-    with locked(home):
-        (home / DIRECTORY).rename(to)
-    return f"; what the earlier member had is in {to}"
+    with locked(state_dir):
+        (state_dir / DIRECTORY).rename(to)
+    return f"; the previous member's data is in {to}"
 
 
 @contextmanager
-def locked(home: Path) -> Iterator[None]:
-    """While no gateway runs there. Raises `StorageError` where one does."""
-    lock = RealFileSystem().lock(home / LOCK)
+def locked(state_dir: Path) -> Iterator[None]:
+    """Hold the lock on the state directory. Raise `StorageError` if a gateway is running there."""
+    lock = RealFileSystem().lock(state_dir / LOCK)
     try:
         yield
     finally:

@@ -1,4 +1,4 @@
-"""How this gateway became a member of its cluster, as its state directory says."""
+"""The record in the state directory of how this gateway became a cluster member."""
 
 from __future__ import annotations
 
@@ -14,62 +14,65 @@ from gateway.core.errors import ConfigError
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile
 
-DIRECTORY: Final = "cluster"  # in the state directory
+DIRECTORY: Final = "cluster"  # name within the state directory
 
 
 class Birth(msgspec.Struct, frozen=True):
-    """How this member came to be. It is written once: a disk that lost it lost what the member promised."""
+    """A member's identity and initial membership.
+
+    It is written once. A disk that has lost this record has also lost the member's votes and promises.
+    """
 
     cluster: str
     member: int
-    first: tuple[int, ...]  # the voters that the cluster began with
+    first: tuple[int, ...]  # the cluster's initial voters
     is_joining: bool = False
     algorithm: str = "raft"
-    keeps_runs: bool = (
-        False  # whether a file `runs` belongs to it; not before the first start of this release
-    )
+    keeps_runs: bool = False  # whether a `runs` file is expected; False until the first start of this release
 
 
 def birth_file(filesystem: FileSystem, state: Path) -> WholeFile:
-    """Where it stands."""
+    """Return the file that holds the member record."""
     return WholeFile(filesystem, state / DIRECTORY / "member")
 
 
 def read_birth(filesystem: FileSystem, state: Path, section: ClusterSection, *, advice: Advice) -> Birth:
-    """Raises `ConfigError` where there is no such member here, `StorageError` where the file is damaged.
+    """Read the member record and check it against the configuration.
 
-    `advice`: what people are to do where a part of the directory is missing.
+    Raise `ConfigError` if it is missing or does not match, and `StorageError` if it is corrupt. `advice`
+    holds the recovery instructions for a partly missing directory.
     """
     data = birth_file(filesystem, state).read()
     if data is None and is_begun(filesystem, state):
         raise ConfigError(
-            f"{state / DIRECTORY}: the file `member` is missing, and with it what this member is."
-            f" {advice.forgotten}"
+            f"{state / DIRECTORY}: the file `member`, which holds this member's identity, is "
+            f"missing. {advice.forgotten}"
         )
     if data is None:
         raise ConfigError(
-            f"{state / DIRECTORY}: no member of a cluster: `gateway cluster init DIR` on each gateway begins"
-            " one, `gateway cluster join DIR` takes part in one that runs; who lost his disk joins under a"
-            " new number"
+            f"{state / DIRECTORY}: not a cluster member: run `gateway cluster init DIR` on each gateway to "
+            "create a cluster, or `gateway cluster join DIR` to join a running one; a member that lost its "
+            "disk must join under a new number"
         )
     birth = msgspec.json.decode(data, type=Birth)
     if (birth.cluster, birth.member) != (section.name, section.member):
         raise ConfigError(
-            f"{state / DIRECTORY}: found member {birth.member} of {birth.cluster}, the configuration says"
-            f" member {section.member} of {section.name}"
+            f"{state / DIRECTORY}: found member {birth.member} of {birth.cluster}, but the configuration "
+            f"specifies member {section.member} of {section.name}"
         )
     if birth.algorithm != section.algorithm:
         raise ConfigError(
-            f"{state / DIRECTORY}: found a cluster that agrees by {birth.algorithm}, the configuration says"
-            f" {section.algorithm}: to change it, keep the store with `gateway cluster snapshot`, stop all"
-            " members, and begin anew with `gateway cluster restore`"
+            f"{state / DIRECTORY}: found a cluster that uses {birth.algorithm}, but the configuration "
+            f"specifies {section.algorithm}: to change the algorithm, save the store with `gateway cluster "
+            "snapshot`, stop all members, and create a new cluster with `gateway cluster restore`"
         )
     runs = runs_file(filesystem, state / DIRECTORY)
     if birth.keeps_runs and runs.read() is None:
         raise ConfigError(
-            f"{runs.path}: is missing, and with it how the others know this member again. {advice.forgotten}"
+            f"{runs.path}: file is missing; the other members need it to recognise this "
+            f"member. {advice.forgotten}"
         )
-    if not birth.keeps_runs:  # of a release without them
+    if not birth.keeps_runs:  # created by a release without the `runs` file
         begin_runs(filesystem, state / DIRECTORY)
         birth = msgspec.structs.replace(birth, keeps_runs=True)
         birth_file(filesystem, state).write(msgspec.json.encode(birth))
@@ -77,7 +80,7 @@ def read_birth(filesystem: FileSystem, state: Path, section: ClusterSection, *, 
 
 
 def is_begun(filesystem: FileSystem, state: Path) -> bool:
-    """Whether anything of a member is there."""
+    """Return whether the state directory contains any member data."""
     try:
         return bool(filesystem.listdir(state / DIRECTORY))
     except FileNotFoundError:

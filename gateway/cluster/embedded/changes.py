@@ -1,4 +1,4 @@
-"""What somebody hears who watches the store by way of this gateway."""
+"""Watches on the cluster store for clients of this gateway."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ def follow(
     done: Callable[[ChangesView], None],
     refused: Callable[[int, str], None],
 ) -> None:
-    """As `ClusterSource.follow`, after a revision."""
+    """As `ClusterSource.follow`, starting after revision `after`."""
     key = interest.key.encode()
     first, end = (first_of(key), end_of(key)) if interest.is_prefix else (key, b"")
     course = Course(first, end, after=after)
 
-    def take(reply: Reply) -> None:
+    def on_reply(reply: Reply) -> None:
         if reply.outcome is None:
             refused(503, reply.reason)
             return
@@ -43,17 +43,17 @@ def follow(
             refused(410, reason)
         elif changes or not course.question().begun:
             done(ChangesView(revision=course.after, changes=changes))
-        else:  # one revision that is too large for one answer
-            ask()
+        else:  # a single revision is too large for one response
+            request_changes()
 
-    def ask() -> None:
-        watchers.add(0, course.question(), take, member.store, now_ns)
+    def request_changes() -> None:
+        watchers.add(0, course.question(), on_reply, member.store, now_ns)
 
-    ask()
+    request_changes()
 
 
 def view_of(change: Change) -> ChangeView:
-    """For people: bytes that are no UTF-8 are shown escaped."""
+    """Convert `change` for display. Bytes that are not valid UTF-8 are escaped."""
     item = change.item
     return ChangeView(
         revision=change.revision,

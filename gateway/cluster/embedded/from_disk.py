@@ -1,4 +1,4 @@
-"""The store out of the state of a gateway that is stopped: when no majority of the members is left."""
+"""Recovery of the store from a stopped gateway's state, for when the majority of members is lost."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ from gateway.disk.filesystem import RealFileSystem
 
 
 class _Entries:
-    """The newest of each place in the log, whatever the algorithm: later records win."""
+    """The newest log entry at each index, for any algorithm. Later records replace earlier ones."""
 
     def __init__(self) -> None:
         self.found: Final[dict[int, Record]] = {}
 
-    def take(self, found: Found) -> None:
-        """One record, oldest first."""
-        record = found.record
-        if found.group != GROUP:
+    def take(self, stored: Found) -> None:
+        """Replay one log record, oldest first."""
+        record = stored.record
+        if stored.group != GROUP:
             return
         if record.kind <= ENTRY_KIND_MAX:
             self.found[record.index] = record
@@ -42,7 +42,7 @@ class _Entries:
 
 
 def save_from_disk(file: Path, state: Path) -> str:
-    """Write a snapshot of all that this member knows, decided or not; what was done, for people.
+    """Write a snapshot of all of this member's entries, committed or not, and return a summary.
 
     Nothing in `state` is changed. Raises `GatewayError`.
     """
@@ -50,27 +50,31 @@ def save_from_disk(file: Path, state: Path) -> str:
     data = birth_file(filesystem, state).read()
     if data is None:
         raise GatewayError(
-            f"{state / DIRECTORY}: no member of a cluster: say where its state is with --state"
+            f"{state / DIRECTORY}: not a cluster member: specify the state directory with --state"
         )
     birth = msgspec.json.decode(data, type=Birth)
     with locked(state), tempfile.TemporaryDirectory(dir=file.absolute().parent) as folder:
         shutil.copytree(state / DIRECTORY, Path(folder) / DIRECTORY)
-        whole, told = _read(Path(folder) / DIRECTORY, birth)
-    file.write_bytes(whole)
-    return f"{file}: {told}"
+        snapshot_data, summary = _read(Path(folder) / DIRECTORY, birth)
+    file.write_bytes(snapshot_data)
+    return f"{file}: {summary}"
 
 
-def _read(home: Path, birth: Birth) -> tuple[bytes, str]:
+def _read(member_dir: Path, birth: Birth) -> tuple[bytes, str]:
     filesystem = RealFileSystem()
     store, members, term = Store(), birth.first, 0
-    newest = Snapshots(home / "snapshots", filesystem).newest(GROUP)
+    newest = Snapshots(member_dir / "snapshots", filesystem).newest(GROUP)
     if newest is not None:
         snapshot, state = decode_snapshot(newest)
         store, members, term = Store.decode(state), snapshot.members.voters, snapshot.term
         store.skip(snapshot.index)
     entries = _Entries()
     log = MemberLog(
-        home / "log", filesystem=filesystem, notify=lambda work: work(), wall_ns=time.time_ns, carry=tuple
+        member_dir / "log",
+        filesystem=filesystem,
+        notify=lambda work: work(),
+        wall_ns=time.time_ns,
+        carry=tuple,
     )
     loss = log.open(entries.take)
     while (entry := entries.found.get(store.applied + 1)) is not None:
@@ -82,11 +86,13 @@ def _read(home: Path, birth: Birth) -> tuple[bytes, str]:
         else:
             store.skip(entry.index)
     if not store.applied:
-        raise GatewayError("this member never heard of anything that was decided: take another one's state")
-    told = (
-        f"{len(store)} keys at revision {store.revision}, up to entry {store.applied} of term {term}. Take"
-        " the file of the member with the highest term, and of those the one with the highest entry"
+        raise GatewayError("this member has no committed entries: use the state of another member")
+    summary = (
+        f"{len(store)} keys at revision {store.revision}, up to entry {store.applied} of term {term}. Use "
+        "the file from the member with the highest term and, among those, the highest entry"
     )
     if loss is not None:
-        told += f". A part of this one's log is lost ({'; '.join(loss.reasons)}): take another one if you can"
-    return encode_snapshot(Snapshot(store.applied, 0, Members(members)), store.encode()), told
+        summary += (
+            f". Part of this member's log is lost ({'; '.join(loss.reasons)}): use another member if possible"
+        )
+    return encode_snapshot(Snapshot(store.applied, 0, Members(members)), store.encode()), summary

@@ -1,4 +1,4 @@
-"""Keys for those who do not trust every member of a cluster."""
+"""Key generation and verified requests for members and clients of a PBFT cluster."""
 
 from __future__ import annotations
 
@@ -17,34 +17,39 @@ from gateway.pipeline.plan.kinds import kinds
 
 
 def make_key(name: str, file: Path) -> str:
-    """Write a secret that only its owner can read; the line for others. Raises `GatewayError`."""
+    """Write a new secret key, readable only by its owner, and return its public key line.
+
+    Raise `GatewayError`.
+    """
     if not is_name(name):
         raise GatewayError(f"found {name!r}, expected member-NUMBER or client-NAME")
     secret = Secret.make(name)
     try:
         write_private(file, f"{secret.line()}\n".encode())
     except FileExistsError:
-        raise GatewayError(f"{file}: is there already, and nothing is changed") from None
+        raise GatewayError(f"{file}: already exists, nothing was changed") from None
     except OSError as error:
-        raise GatewayError(f"{file}: cannot be written: {error.strerror}") from error
+        raise GatewayError(f"cannot write {file}: {error.strerror}") from error
     return secret.public_line()
 
 
 def ask_all(config: Path, secret_file: Path, key: str, value: str | None = None) -> str:
-    """What f + 1 members say that a key holds, once it is set where there is a value.
+    """Return the value of `key` as confirmed by f + 1 members, first setting it if `value` is given.
 
-    Raises `GatewayError` where too few agree.
+    Raise `GatewayError` if too few members agree.
     """
     site = load(config, kinds())
     section = site.section(ClusterSection)
     if section is None or section.public_file is None:
         raise ConfigError(
-            f"{config}: found no cluster with algorithm: pbft, whose members sign what they say"
+            f"{config}: found no cluster with algorithm: pbft, which is required for signed responses"
         )
     secret = read_secret(secret_file)
     public = read_public(site.directory / section.public_file)
     if secret.name not in public:
-        raise ConfigError(f"{section.public_file}: found no line for {secret.name}: members do not know it")
+        raise ConfigError(
+            f"{section.public_file}: found no line for {secret.name}: the members do not know this key"
+        )
     identity = identity_of(section, site.directory)
     client = ByzantineClient(
         section.name,
@@ -55,14 +60,14 @@ def ask_all(config: Path, secret_file: Path, key: str, value: str | None = None)
         tls=identity.client,
     )
 
-    async def ask() -> str:
+    async def request() -> str:
         async with client:
             if value is not None:
                 await client.put(key.encode(), value.encode())
-            held = await client.get(key.encode())
-        if held is None:
-            raise GatewayError(f"there is no key {key}")
+            item = await client.get(key.encode())
+        if item is None:
+            raise GatewayError(f"key {key} not found")
         members = ", ".join(map(str, client.confirmed_by))
-        return f"{held.value.decode(errors='backslashreplace')}\nmembers {members} confirm it"
+        return f"{item.value.decode(errors='backslashreplace')}\nconfirmed by members {members}"
 
-    return asyncio.run(ask())
+    return asyncio.run(request())

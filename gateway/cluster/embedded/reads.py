@@ -1,4 +1,4 @@
-"""Reads of the cluster's store, asked again where the lead changes meanwhile: that harms nothing."""
+"""Reads of the cluster store, retried if the leader changes. Retrying a read is harmless."""
 
 from __future__ import annotations
 
@@ -12,42 +12,46 @@ from gateway.cluster.requests import Refusal, Unknown
 from gateway.cluster.wire.commands import Put
 from gateway.core.clock import Clock
 
-AGAIN_S: Final = 0.1  # an election takes longer
-WISH_NS: Final = 10_000_000_000  # for the store to take a wish
+AGAIN_S: Final = 0.1  # retry interval; shorter than an election
+WISH_NS: Final = 10_000_000_000  # timeout for storing a fetch request
 GUARDS_MAX: Final = 10_000
 
 
 def read(
     member: Member,
-    answered: Callable[[Refusal | Unknown | None], None],
+    on_result: Callable[[Refusal | Unknown | None], None],
     *,
     clock: Clock,
     until_ns: int,
     wake: Callable[[], None],
 ) -> None:
-    """As `Member.read`, and until its leader is followed by another one. `wake()`: it has something to do."""
+    """As `Member.read`, but retry across a leader change. `wake()` signals that the member has work to do."""
     has_lost = False
 
     def passed(problem: Refusal | Unknown | None) -> None:
         nonlocal has_lost
-        has_lost = has_lost or isinstance(problem, Unknown)  # else it says at once what is wrong
+        has_lost = has_lost or isinstance(problem, Unknown)  # other errors are reported immediately
         if problem is None or not has_lost or clock.monotonic_ns() >= until_ns:
-            answered(problem)
+            on_result(problem)
         else:
-            asyncio.get_running_loop().call_later(AGAIN_S, ask)
+            asyncio.get_running_loop().call_later(AGAIN_S, attempt)
 
-    def ask() -> None:
+    def attempt() -> None:
         member.read(passed, clock.monotonic_ns(), until_ns=until_ns)
         wake()
 
-    ask()
+    attempt()
 
 
 def why_not_here(member: Member, first: bytes, end: bytes = b"", *, now_ns: int) -> str:
-    """Empty unless the site has given up its copy of some of these keys: then it is asked to fetch them."""
-    found = given_up(member.store.range(PREFIXES, PREFIXES_END, limit=GUARDS_MAX), first, end)
-    for prefix in found:  # where the wish is lost, the next try leaves another one
-        member.ask(Put(WANTED + prefix, b""), lambda _answer: None, now_ns, until_ns=now_ns + WISH_NS)
+    """Return an error message if the site has dropped its copy of any of these keys, otherwise an empty
+    string.
+
+    Also request that the dropped keys are fetched again.
+    """
+    dropped = given_up(member.store.range(PREFIXES, PREFIXES_END, limit=GUARDS_MAX), first, end)
+    for prefix in dropped:  # if this request is lost, the client's retry stores another
+        member.ask(Put(WANTED + prefix, b""), lambda _response: None, now_ns, until_ns=now_ns + WISH_NS)
     return "; ".join(
-        f"{prefix.decode()}*: {text}. It is fetched now: try again" for prefix, text in found.items()
+        f"{prefix.decode()}*: {text}. It is being fetched: try again" for prefix, text in dropped.items()
     )

@@ -1,4 +1,4 @@
-"""What people ask of a cluster by way of this gateway: keys, snapshots, members, and changes to follow."""
+"""Cluster requests made through this gateway: keys, snapshots, membership changes and watches."""
 
 from __future__ import annotations
 
@@ -35,16 +35,16 @@ from gateway.core.clock import Clock
 if TYPE_CHECKING:
     from gateway.cluster.rule_guards import RuleGuards
 
-ANSWER_NS: Final = 10_000_000_000  # for what people ask
+ANSWER_NS: Final = 10_000_000_000  # request timeout
 
 
 class ClusterRequests:
-    """To a member that runs."""
+    """Executes management requests on a running member."""
 
     def __init__(
         self, service: ClusterMember, member: Member, clock: Clock, guards: RuleGuards | None = None
     ) -> None:
-        """`guards`: of a site with others."""
+        """Initialise the handler. `guards` is given if other sites share the store."""
         self._guards: Final = guards
         self._service: Final = service
         self._member: Final = member
@@ -62,23 +62,23 @@ class ClusterRequests:
         now_ns = self._clock.monotonic_ns()
         until_ns = now_ns + ANSWER_NS
 
-        def answered(answer: Answer) -> None:
+        def on_result(response: Answer) -> None:
             if (
-                isinstance(answer, Outcome)
+                isinstance(response, Outcome)
                 and request.action == "delete"
-                and not answer.count
-                and not answer.error
+                and not response.count
+                and not response.error
             ):
-                refused(404, f"there is no key {request.key}")
-            elif isinstance(answer, Outcome) and not answer.error:
+                refused(404, f"key {request.key} not found")
+            elif isinstance(response, Outcome) and not response.error:
                 done(
                     Applied(
-                        done=f"{request.action} is {'under way' if request.member else 'done'}",
-                        revision=answer.revision,
+                        done=f"{request.action} is {'in progress' if request.member else 'done'}",
+                        revision=response.revision,
                     )
                 )
             else:
-                refused(*_why_not(answer))
+                refused(*_why_not(response))
 
         if request.action in {"get", "list"}:
             self._read(request, done, refused)
@@ -88,22 +88,22 @@ class ClusterRequests:
             if reason := why_not_here(member, key, now_ns=now_ns):
                 refused(503, reason)
             else:
-                self._write(change, answered, refused, until_ns=until_ns)
+                self._write(change, on_result, refused, until_ns=until_ns)
         elif request.action == "snapshot":
             if member.store.applied:
                 member.take_snapshot(
-                    lambda: done(Applied(done="snapshot is on disk", revision=member.store.revision))
+                    lambda: done(Applied(done="snapshot written to disk", revision=member.store.revision))
                 )
             else:
-                refused(409, "nothing was decided yet")
+                refused(409, "nothing has been committed yet")
         else:
             members = member.strategy.audit().members
             if request.action == "transfer":
-                member.change(Transfer(request.member), answered, now_ns, until_ns=until_ns)
+                member.change(Transfer(request.member), on_result, now_ns, until_ns=until_ns)
             elif request.member not in quorum.everybody(members):
-                refused(404, f"found member {request.member}, which takes no part")
+                refused(404, f"member {request.member} is not in the cluster")
             else:
-                member.change(_without(members, request.member), answered, now_ns, until_ns=until_ns)
+                member.change(_without(members, request.member), on_result, now_ns, until_ns=until_ns)
         self._service.wake()
 
     def follow(
@@ -117,7 +117,7 @@ class ClusterRequests:
         service, member = self._service, self._member
         now_ns = self._clock.monotonic_ns()
 
-        def begin(problem: Refusal | Unknown | None) -> None:
+        def start_watch(problem: Refusal | Unknown | None) -> None:
             if problem is not None:
                 refused(*_why_unread(problem))
                 return
@@ -125,14 +125,14 @@ class ClusterRequests:
             follow(member, service.watchers, interest, after=after, now_ns=now_ns, done=done, refused=refused)
 
         if interest.after is None:
-            self._confirm(begin)
+            self._confirm(start_watch)
         else:
-            begin(None)
+            start_watch(None)
         service.wake()
 
-    def ask_agent(self, change: Put | Delete, answered: Answered) -> None:
-        """Have the agent of this site make a change."""
-        # Here, because only a gateway of several sites needs it.
+    def ask_agent(self, change: Put | Delete, on_result: Answered) -> None:
+        """Forward a write to this site's agent."""
+        # Imported here because only multi-site gateways need it.
         from gateway.cluster.embedded.agent_writes import AgentWrite
 
         service = self._service
@@ -140,76 +140,81 @@ class ClusterRequests:
             service.member(GROUP),
             service.watchers,
             change,
-            answered,
+            on_result,
             clock=self._clock,
             wake=service.wake,
         ).begin()
 
     def _write(
-        self, change: Put | Delete, answered: Answered, refused: Callable[[int, str], None], *, until_ns: int
+        self,
+        change: Put | Delete,
+        on_result: Answered,
+        on_rejected: Callable[[int, str], None],
+        *,
+        until_ns: int,
     ) -> None:
-        """Once the rule of its key holds."""
+        """Write `change` once the rule for its key is in effect."""
         member, now_ns = self._member, self._clock.monotonic_ns()
-        why = "" if self._guards is None else self._guards.why_not_yet([change], member.store.get)
+        reason = "" if self._guards is None else self._guards.why_not_yet([change], member.store.get)
 
-        def again(problem: Refusal | Unknown | None) -> None:
+        def retry(problem: Refusal | Unknown | None) -> None:
             if problem is not None:
-                refused(503, _why_unread(problem)[1])  # nothing was written
+                on_rejected(503, _why_unread(problem)[1])  # nothing was written
                 return
-            write = partial(self._write, change, answered, refused, until_ns=until_ns)
+            write = partial(self._write, change, on_result, on_rejected, until_ns=until_ns)
             asyncio.get_running_loop().call_later(AGAIN_S, write)
 
-        if not why:
-            written = partial(self._written, change, answered)
-            asked: tuple[Operation, Answered] | None = change, written
+        if not reason:
+            written = partial(self._written, change, on_result)
+            admitted: tuple[Operation, Answered] | None = change, written
             if self._guards is not None and self._guards.writes:
-                asked = admit(
+                admitted = admit(
                     self._guards.writes, member, change, written, self._clock.wall_ns() // 1_000_000
                 )
-            if asked is not None:
-                member.ask(*asked, now_ns, until_ns=now_ns + ANSWER_NS)
+            if admitted is not None:
+                member.ask(*admitted, now_ns, until_ns=now_ns + ANSWER_NS)
         elif now_ns < until_ns:
-            self._confirm(again)  # a store without a majority says so itself
+            self._confirm(retry)  # this reports the error if the store has no majority
         else:
-            refused(503, why)
+            on_rejected(503, reason)
         self._service.wake()
 
-    def _written(self, change: Put | Delete, answered: Answered, answer: Answer) -> None:
-        """Where only the agent of this site may write it, that is asked."""
-        if not (isinstance(answer, Outcome) and is_for_agent(answer.error)):
-            answered(answer)
+    def _written(self, change: Put | Delete, on_result: Answered, response: Answer) -> None:
+        """Report the result of a write, or forward the write if only the site agent may make it."""
+        if not (isinstance(response, Outcome) and is_for_agent(response.error)):
+            on_result(response)
             return
-        self.ask_agent(change, answered)
+        self.ask_agent(change, on_result)
 
     def _read(
         self,
         request: ClusterRequest,
         done: Callable[[KeyView | KeysView], None],
-        refused: Callable[[int, str], None],
+        on_rejected: Callable[[int, str], None],
     ) -> None:
         member = self._member
 
         def passed(problem: Refusal | Unknown | None) -> None:
             if problem is not None:
-                refused(*_why_unread(problem))
+                on_rejected(*_why_unread(problem))
                 return
-            key, is_one = request.key.encode(), request.action == "get"
-            look = Look(key) if is_one else Look(first_of(key), end_of(key), FOUND_MAX)
-            if reason := why_not_here(member, look.first, look.end, now_ns=self._clock.monotonic_ns()):
-                refused(503, reason)
+            key, is_single_key = request.key.encode(), request.action == "get"
+            lookup = Look(key) if is_single_key else Look(first_of(key), end_of(key), FOUND_MAX)
+            if reason := why_not_here(member, lookup.first, lookup.end, now_ns=self._clock.monotonic_ns()):
+                on_rejected(503, reason)
                 self._service.wake()
                 return
-            found, is_all = look_up(member.store, look)
+            items, is_all = look_up(member.store, lookup)
             keys = tuple(
                 KeyView(
-                    key=held.key.decode(errors="backslashreplace"),
-                    value=text_of(held.value, is_exact=request.is_exact),
-                    revision=held.revision,
+                    key=item.key.decode(errors="backslashreplace"),
+                    value=text_of(item.value, is_exact=request.is_exact),
+                    revision=item.revision,
                     member=member.node,
                 )
-                for held in found
+                for item in items
             )
-            if is_one:
+            if is_single_key:
                 done(keys[0] if keys else KeyView(key=request.key, member=member.node))
             else:
                 done(KeysView(revision=member.store.revision, keys=keys, is_all=is_all))
@@ -217,14 +222,14 @@ class ClusterRequests:
         self._confirm(passed)
 
     def _confirm(self, passed: Callable[[Refusal | Unknown | None], None]) -> None:
-        """`passed(None)` once its store shows everything acknowledged until now."""
+        """Call `passed(None)` once the local store reflects all writes acknowledged so far."""
         until_ns = self._clock.monotonic_ns() + ANSWER_NS
         read(self._member, passed, clock=self._clock, until_ns=until_ns, wake=self._service.wake)
 
 
 def _without(members: Members, number: int) -> Members:
     def others(numbers: tuple[int, ...]) -> tuple[int, ...]:
-        return tuple(one for one in numbers if one != number)
+        return tuple(member for member in numbers if member != number)
 
     return Members(
         others(members.voters), (), others(members.learners), others(members.witnesses), members.places
@@ -235,9 +240,9 @@ def _why_unread(problem: Refusal | Unknown) -> tuple[int, str]:
     return (504, problem.reason) if isinstance(problem, Unknown) else _why_not(problem)
 
 
-def _why_not(answer: Answer) -> tuple[int, str]:
-    if isinstance(answer, Outcome):
-        return 409, answer.error
-    if isinstance(answer, Unknown):
-        return 504, f"{answer.reason}: it may have happened, or happen still"
-    return 409, answer.reason + (f"; member {answer.leader} does" if answer.leader else "")
+def _why_not(response: Answer) -> tuple[int, str]:
+    if isinstance(response, Outcome):
+        return 409, response.error
+    if isinstance(response, Unknown):
+        return 504, f"{response.reason}: the request may have taken effect, or may still do so"
+    return 409, response.reason + (f"; member {response.leader} is the leader" if response.leader else "")

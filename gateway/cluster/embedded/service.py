@@ -1,4 +1,4 @@
-"""The gateway as a member of a cluster: starts and stops the member, and says whether it leads."""
+"""The cluster service of a gateway: starts and stops its member, and reports whether it is the leader."""
 
 from __future__ import annotations
 
@@ -56,11 +56,14 @@ if TYPE_CHECKING:
 _log = logging.getLogger("gateway.cluster")
 
 TASK: Final = "cluster"
-LEADS_NS: Final = 2_000_000_000  # for a majority to confirm who leads
+LEADS_NS: Final = 2_000_000_000  # timeout for a majority to confirm the leadership
 
 
 class EmbeddedMember(Service[ClusterSection]):
-    """Implements `ClusterSource` and `Leading`. A fault of the member is shown, and stops nothing else."""
+    """The gateway's cluster member. Implements `ClusterSource` and `Leading`.
+
+    An error in the member is reported in the status and does not stop the rest of the gateway.
+    """
 
     def __init__(
         self,
@@ -72,7 +75,11 @@ class EmbeddedMember(Service[ClusterSection]):
         supervisor: Supervisor,
         guards: Callable[[], RuleGuards | None] = lambda: None,
     ) -> None:
-        """`home`: the directory of the configuration. `guards`: where other sites share this store."""
+        """Initialise the service.
+
+        `home` is the configuration directory. `guards` returns the rule guards if other sites share this
+        store.
+        """
         self._guards: Final = guards
         self._home: Final = home
         self._state: Final = state
@@ -86,13 +93,13 @@ class EmbeddedMember(Service[ClusterSection]):
         self._tls: MemberTls | None = None
 
     async def start(self, section: ClusterSection) -> None:
-        """Take part, where this is a member; else the status says why it is none."""
+        """Start the member. If this gateway is not a member, the status gives the reason."""
         self.prepare(section)
         if self._service is not None:
             self._supervisor.spawn(TASK, self._service.run)
 
     def prepare(self, section: ClusterSection) -> None:
-        """All of the start that needs no other member."""
+        """Run the part of startup that needs no other member."""
         self._section = section
         state, filesystem, clock = self._state, self._filesystem, self._clock
         advice = advice_for(self._home, section, state)
@@ -123,12 +130,16 @@ class EmbeddedMember(Service[ClusterSection]):
         return guards.writes if guards is not None and guards.writes else None
 
     async def leads(self) -> bool:
-        """Whether this gateway leads, as a majority confirms after it was asked: two never both do."""
+        """Return whether this gateway is the leader, as confirmed by a majority after the call.
+
+        Two gateways are never both confirmed.
+        """
         try:
             member = self._member()
         except GatewayError:
             return False
-        if member.leader != member.node or member.doubts is not None:  # then reads confirm no lead
+        # under PBFT, a read does not confirm leadership
+        if member.leader != member.node or member.doubts is not None:
             return False
         confirmed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
@@ -143,30 +154,32 @@ class EmbeddedMember(Service[ClusterSection]):
         is_leader = await confirmed and member.leader == member.node
         if not is_leader:
             return False
-        if member.store.get(COMMANDS) is None:  # a new rule may say so, which the agent has not stored yet
+        if member.store.get(COMMANDS) is None:  # a new rule may apply that the agent has not stored yet
             guards = self._guards()
             return guards is None or not guards.has_commands
         return await self._site_leads(ClusterRequests(self._service, member, self._clock), now_ns)
 
-    async def _site_leads(self, requests: ClusterRequests, asked_ns: int) -> bool:
-        """Whether its agent says so, soon enough for a command: among several sites one leads."""
-        answered: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+    async def _site_leads(self, requests: ClusterRequests, requested_ns: int) -> bool:
+        """Return whether the site agent confirms, in time for a command, that this site is
+        the leading one.
+        """
+        future: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
 
-        def answer(found: Answer) -> None:
-            if not answered.done():
-                answered.set_result(found)
+        def on_result(response: Answer) -> None:
+            if not future.done():
+                future.set_result(response)
 
-        requests.ask_agent(Put(COMMANDS, b""), answer)
+        requests.ask_agent(Put(COMMANDS, b""), on_result)
         try:
             async with asyncio.timeout(LEADS_NS / 1e9):
-                found = await answered
+                response = await future
         except TimeoutError:
             return False
-        is_soon = self._clock.monotonic_ns() - asked_ns < 2 * LEADS_NS
-        return is_soon and isinstance(found, Outcome) and not found.error
+        is_soon = self._clock.monotonic_ns() - requested_ns < 2 * LEADS_NS
+        return is_soon and isinstance(response, Outcome) and not response.error
 
     async def stop(self) -> None:
-        """Have another member lead, where this one does; it takes part until the gateway has ended."""
+        """Hand over leadership if this member leads. It stays in the cluster until the gateway exits."""
         if self._service is not None:
             await self._service.hand_over()
 
@@ -179,27 +192,30 @@ class EmbeddedMember(Service[ClusterSection]):
             return False
         if self._tls is not None and self._tls.files == tls_files_of(section, self._home):
             self._tls.renew()
-        own = section.member
+        member_id = section.member
         if section.model_copy(update={"members": self._section.members}) != self._section:
             return False
-        if section.listen is None and section.members[own] != self._section.members[own]:
+        if section.listen is None and section.members[member_id] != self._section.members[member_id]:
             return False
         if self._keys is not None:
             try:
                 self._keys.learn(read_keys(section, self._home))
             except ConfigError as error:
-                _log.error("the cluster's members stay as they were", extra={"reason": str(error)})
+                _log.error("cluster membership not changed", extra={"reason": str(error)})
                 return False
         self._section = section
         await self._service.set_places(places_of(section))
         return True
 
     def admit(self) -> Pump | None:
-        """For a program on this machine, whose user was judged; None where this is no member."""
+        """Open a connection for a local program whose user is authorised.
+
+        Return None if this is not a member.
+        """
         return None if self._service is None else self._service.incoming.admit()
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the depths and limits of the member's queues."""
         return () if self._service is None else self._service.levels()
 
     def serves(self, _path: str, /) -> bool:
@@ -210,7 +226,7 @@ class EmbeddedMember(Service[ClusterSection]):
         """As `ClusterServer.file_requests`."""
         files = self.large_values()
         if files is None:
-            reason = "members that do not trust each other keep no files, only text of up to 1 MB"
+            reason = "a PBFT cluster does not store files, only text of up to 1 MB"
             raise Refused(409, self._reason or reason)
         return files
 
@@ -225,7 +241,7 @@ class EmbeddedMember(Service[ClusterSection]):
             rules.check_site(key)
 
     def status(self) -> ClusterView:
-        """For `/v1/status`."""
+        """Return the cluster status for `/v1/status`."""
         return self.view()
 
     def absence(self) -> str:
@@ -257,7 +273,7 @@ class EmbeddedMember(Service[ClusterSection]):
         return tuple(member_components(self._section, view, task=TASK, listener=listener))
 
     def health(self) -> ServiceHealth:
-        """Ill where this gateway does not do its part, or nobody can."""
+        """Return the health, which is bad if this member is not working or the cluster has no leader."""
         return member_health(self._section, self._service, self.view())
 
     def execute(
@@ -282,12 +298,15 @@ class EmbeddedMember(Service[ClusterSection]):
         if requests := self._requests(refused):
             requests.follow(interest, done=done, refused=refused)
 
-    def _requests(self, refused: Callable[[int, str], None]) -> ClusterRequests | None:
-        """None where no member runs: `refused` is told why."""
+    def _requests(self, on_rejected: Callable[[int, str], None]) -> ClusterRequests | None:
+        """Return the request handler.
+
+        If no member is running, call `on_rejected` with the reason and return None.
+        """
         try:
             member = self._member()
         except GatewayError as error:
-            refused(503, str(error))
+            on_rejected(503, str(error))
             return None
         assert self._service is not None
         return ClusterRequests(self._service, member, self._clock, self._guards())
@@ -322,7 +341,7 @@ def create(ports: Ports) -> EmbeddedMember:
 def _guards_of(site: Site) -> RuleGuards | None:
     if "sites" not in site.sections:
         return None
-    from gateway.cluster.rule_guards import RuleGuards  # only where several sites share the store
+    from gateway.cluster.rule_guards import RuleGuards  # only needed if several sites share the store
     from gateway.cluster.storage.config import StorageSection
     from gateway.cluster.storage.sites.config import SitesSpec
 

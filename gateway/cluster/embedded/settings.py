@@ -1,4 +1,4 @@
-"""What the section `cluster` makes of a member: its algorithm, keys, identity and peers."""
+"""Build a member's algorithm, keys, identity and peer addresses from the `cluster` section."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from gateway.core.errors import ConfigError
 if TYPE_CHECKING:
     from gateway.cluster.keyring import Keyring
 
-GROUP: Final = CLIENTS_GROUP  # the one group that there is so far
+GROUP: Final = CLIENTS_GROUP  # currently the only consensus group
 
 
 def algorithm_of(section: ClusterSection, keys: Keyring | None, clock: Clock) -> Algorithm:
-    """As configured; the others are not even loaded."""
+    """Return the configured consensus algorithm. The others are not imported."""
     heartbeat_ns, election_ns = section.heartbeat_ns, section.election_ns
     if keys is not None:
         from gateway.cluster.algorithms.pbft import PbftAlgorithm
@@ -51,32 +51,35 @@ def algorithm_of(section: ClusterSection, keys: Keyring | None, clock: Clock) ->
     return RaftAlgorithm(Settings(heartbeat_ns=heartbeat_ns, election_ns=election_ns))
 
 
-def keyring_of(section: ClusterSection, home: Path) -> Keyring | None:
-    """None without pbft. Raises `ConfigError` where a key is not ours, or somebody's is missing."""
+def keyring_of(section: ClusterSection, config_dir: Path) -> Keyring | None:
+    """Return the PBFT keyring, or None for other algorithms.
+
+    Raise `ConfigError` if the secret key is not this member's or a public key is missing.
+    """
     if section.secret_file is None or section.public_file is None:
         return None
-    # Here, because only a cluster with pbft should pay for the cryptography.
+    # Imported here so that only PBFT clusters load the cryptography library.
     from gateway.cluster.keyring import Keyring, name_of_member, public_line, read_secret
 
     name = credential_name(section.secret_file)
-    secret_file = credential_path(name, home) if name else home / section.secret_file
-    secret, public = read_secret(secret_file), read_keys(section, home)
-    own = name_of_member(section.member)
-    if secret.name != own:
-        raise ConfigError(f"{secret_file}: found the key of {secret.name}, expected that of {own}")
-    if secret.public_line() != public_line(own, public[own]):
+    secret_file = credential_path(name, config_dir) if name else config_dir / section.secret_file
+    secret, public = read_secret(secret_file), read_keys(section, config_dir)
+    member_name = name_of_member(section.member)
+    if secret.name != member_name:
+        raise ConfigError(f"{secret_file}: found the key of {secret.name}, expected that of {member_name}")
+    if secret.public_line() != public_line(member_name, public[member_name]):
         raise ConfigError(
-            f"{section.public_file}: the line of {own} does not belong to the key in {secret_file}"
+            f"{section.public_file}: the public key of {member_name} does not match the key in {secret_file}"
         )
     return Keyring(secret, public, cluster=section.name, group=GROUP)
 
 
-def read_keys(section: ClusterSection, home: Path) -> Mapping[str, tuple[bytes, bytes]]:
-    """The public ones of all members, and of clients. Raises `ConfigError` where one is missing."""
+def read_keys(section: ClusterSection, config_dir: Path) -> Mapping[str, tuple[bytes, bytes]]:
+    """Return the public keys of all members and clients. Raise `ConfigError` if a member's key is missing."""
     from gateway.cluster.keyring import name_of_member, read_public
 
     assert section.public_file is not None
-    public_file = home / section.public_file
+    public_file = config_dir / section.public_file
     public = read_public(public_file)
     for name in map(name_of_member, section.members):
         if name not in public:
@@ -85,7 +88,7 @@ def read_keys(section: ClusterSection, home: Path) -> Mapping[str, tuple[bytes, 
 
 
 def places_of(section: ClusterSection) -> dict[NodeId, MemberAddress]:
-    """Where members are reached."""
+    """Return the address of each member."""
     return {number: MemberAddress(at.host, at.port) for number, at in section.members.items()}
 
 
@@ -96,6 +99,6 @@ def identity_with(section: ClusterSection, tls: MemberTls | None) -> Identity:
     return Identity(section.name, section.member, tls.client, tls.server)
 
 
-def identity_of(section: ClusterSection, home: Path) -> Identity:
-    """With TLS where the section has certificates. Raises `ConfigError`."""
-    return identity_with(section, tls_of(section, home))
+def identity_of(section: ClusterSection, config_dir: Path) -> Identity:
+    """Return the member's identity, with TLS if the section has certificates. Raise `ConfigError`."""
+    return identity_with(section, tls_of(section, config_dir))

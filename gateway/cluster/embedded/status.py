@@ -1,4 +1,4 @@
-"""What status and health say of this gateway's member of a cluster."""
+"""Status and health reports for this gateway's cluster member."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ _VOTING: Final = frozenset({"voter", "witness"})
 
 
 def member_view(section: ClusterSection, service: ClusterMember, member: Member, now_ns: int) -> ClusterView:
-    """Of a member that runs."""
-    told = member.strategy.audit()
+    """Return the status of a running member."""
+    audit = member.strategy.audit()
     able = service.standing.able(now_ns)
-    members = told.members
+    members = audit.members
     voters = quorum.all_voters(members)
     return ClusterView(
         name=section.name,
         member=section.member,
-        state="quarantined" if told.quarantined else told.role,
-        reason=service.standing.trouble(now_ns) or _why_nobody_leads(service, told.leader),
-        leader=None if told.leader == NOBODY else told.leader,
-        term=told.term,
-        committed=told.committed,
-        applied=told.applied,
+        state="quarantined" if audit.quarantined else audit.role,
+        reason=service.standing.trouble(now_ns) or _why_nobody_leads(service, audit.leader),
+        leader=None if audit.leader == NOBODY else audit.leader,
+        term=audit.term,
+        committed=audit.committed,
+        applied=audit.applied,
         keys=len(member.store),
         revision=member.store.revision,
         survives=service.standing.spare(now_ns),
@@ -49,7 +49,7 @@ def member_view(section: ClusterSection, service: ClusterMember, member: Member,
 
 
 def member_health(section: ClusterSection, service: ClusterMember | None, view: ClusterView) -> ServiceHealth:
-    """`service`: None where it could not be made."""
+    """Return the member's health. `service` is None if the member could not be created."""
     reason, warning = _reason_of(view), _warning_of(section, view)
     files = () if service is None else service.files.warnings()
     return ServiceHealth(reasons=(reason,) if reason else (), warnings=tuple(filter(None, (warning, *files))))
@@ -58,7 +58,10 @@ def member_health(section: ClusterSection, service: ClusterMember | None, view: 
 def member_components(
     section: ClusterSection, view: ClusterView, *, task: str, listener: ListenerLoad | None
 ) -> Iterator[Component]:
-    """Yield this member and the others. A lack of a leader is blamed on the voters that are away, if any."""
+    """Yield a component for this member and each other one.
+
+    A missing leader is blamed on disconnected voters, if any.
+    """
     reason = _reason_of(view)
     others = [member for member in view.members if member.number != view.member]
     away = {member.number for member in others if member.role in _VOTING and not member.is_connected}
@@ -78,48 +81,52 @@ def member_components(
     )
     shared = reason if is_blameless else _warning_of(section, view)
     for member in others:
-        state, why = ComponentState.OK, ""
+        state, member_reason = ComponentState.OK, ""
         if member.role == "outside":
-            state, why = ComponentState.STANDBY, "it has not joined the cluster"
+            state, member_reason = ComponentState.STANDBY, "has not joined the cluster"
         elif not member.is_connected:
-            state, why = ComponentState.DOWN, member.trouble or f"no connection to {member.address}"
+            state, member_reason = ComponentState.DOWN, member.trouble or f"no connection to {member.address}"
         yield Component(
             kind=ComponentKind.MEMBER,
             name=str(member.number),
             state=state,
-            reason=why,
+            reason=member_reason,
             message=f"cluster: {shared}" if shared and member.number in away else "",
         )
 
 
 def _why_nobody_leads(service: ClusterMember, leader: NodeId) -> str:
-    refusals = service.peers.refusals()
-    if leader != NOBODY or not refusals:
+    rejections = service.peers.refusals()
+    if leader != NOBODY or not rejections:
         return ""
-    return "; ".join(f"member {node} refuses it: {reason}" for node, reason in refusals.items())
+    return "; ".join(f"member {node} rejects the connection: {reason}" for node, reason in rejections.items())
 
 
 def _warning_of(section: ClusterSection, view: ClusterView) -> str:
-    """Why no other member may fail now, where one could if all did their part; else empty."""
+    """Return a warning if the cluster would normally tolerate a failure but currently cannot, or an empty
+    string.
+    """
     voters = [member for member in view.members if member.role in _VOTING]
     if view.leader is None or view.survives or not survivors(section.algorithm, len(voters)):
         return ""
     missing = (
-        f"member {one.number} {one.trouble or 'is not reached'}" for one in voters if not one.is_connected
+        f"member {member.number} {member.trouble or 'is unreachable'}"
+        for member in voters
+        if not member.is_connected
     )
-    return f"no other member may fail now: {'; '.join(missing) or 'members change'}"
+    return f"no other member may fail now: {'; '.join(missing) or 'membership change in progress'}"
 
 
 def _reason_of(view: ClusterView) -> str:
     if view.state == "stopped":
-        return f"takes no part: {view.reason}"
+        return f"member is not running: {view.reason}"
     if view.leader is None:
-        return f"nobody leads, nothing can be written{f': {view.reason}' if view.reason else ''}"
+        return f"no leader, writes are not possible{f': {view.reason}' if view.reason else ''}"
     return view.reason
 
 
 def _trouble_of(service: ClusterMember, number: NodeId, now_ns: int) -> str:
-    """Why another member does not do its part, where that is known."""
+    """Return the reason why another member is not working, or an empty string if none is known."""
     if number in service.incoming.forgetful:
         return "has forgotten what it promised"
     return service.standing.trouble_of(number, now_ns)

@@ -17,10 +17,10 @@ _log = logging.getLogger("gateway.cluster")
 
 
 class MemberTls:
-    """Connect with `client` and listen with `server`."""
+    """A pair of renewable TLS contexts: `client` for connecting and `server` for listening."""
 
     def __init__(self, files: TlsFiles) -> None:
-        """Raises `TlsFault`."""
+        """Load the certificate files. Raise `TlsFault` if they cannot be used."""
         self.files: Final = files
         self.client: Final = RenewableContext(ssl.PROTOCOL_TLS_CLIENT)
         self.server: Final = RenewableContext(ssl.PROTOCOL_TLS_SERVER)
@@ -36,14 +36,16 @@ class MemberTls:
             _log.info("new connections use the renewed certificate", extra={"file": str(self.files.cert)})
 
 
-def tls_files_of(section: ClusterSection | CacheSection, home: Path) -> TlsFiles | None:
+def tls_files_of(section: ClusterSection | CacheSection, config_dir: Path) -> TlsFiles | None:
     """Return the certificate files that the section names, or None without TLS."""
     if section.ca is None or section.cert is None or section.key_file is None:
         return None
-    return TlsFiles(ca=home / section.ca, cert=home / section.cert, key_file=home / section.key_file)
+    return TlsFiles(
+        ca=config_dir / section.ca, cert=config_dir / section.cert, key_file=config_dir / section.key_file
+    )
 
 
-def tls_of(section: ClusterSection | CacheSection, home: Path) -> MemberTls | None:
+def tls_of(section: ClusterSection | CacheSection, config_dir: Path) -> MemberTls | None:
     """Load the section's certificates, if it has any. Raises `ConfigError`."""
-    files = tls_files_of(section, home)
+    files = tls_files_of(section, config_dir)
     return None if files is None else MemberTls(files)

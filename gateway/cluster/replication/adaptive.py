@@ -1,7 +1,7 @@
-"""Where copies lie: at sites that read a prefix more than others write it.
+"""The adaptive policy: keep a copy of a prefix at sites that read it more than other sites write it.
 
-A copy costs every change, none costs every read. Two thresholds decide by the heat of the last hours, so a
-short burst moves nothing, and neither does a site that reads about as much as others write.
+With a copy, every change costs traffic; without one, every read does. Two thresholds on the smoothed traffic
+of recent hours give hysteresis, so neither a short burst nor roughly equal reads and writes moves a copy.
 """
 
 from __future__ import annotations
@@ -10,41 +10,42 @@ from typing import Final
 
 from gateway.cluster.replication.rivals import POLICY, Costs, Rivals
 
-HOT: Final = 2.0  # bytes read for each one written from which on a site gets a copy …
-COLD: Final = 0.5  # … and below which it loses it
-NEWEST: Final = 0.2  # weight of the last hour
-SIZES: Final = 0.5  # times the size of all keys: what a copy would have saved until it is made, or dropped
+HOT: Final = 2.0  # ratio of bytes read to bytes written above which a site gets a copy
+COLD: Final = 0.5  # ratio below which a site loses its copy
+NEWEST: Final = 0.2  # smoothing weight of the latest hour
+SIZES: Final = 0.5  # savings needed before a copy is made or dropped, as a multiple of the size of all keys
 ALWAYS: Final = "a copy always"
 NEVER: Final = "no copy"
-UNUSED_HOURS: Final = 8 * 24  # until a copy is given up: what is used once a week stays
-AGAIN_HOURS: Final = 24  # until that is tried again
+UNUSED_HOURS: Final = 8 * 24  # hours until an unused copy is dropped; long enough to keep one used weekly
+AGAIN_HOURS: Final = 24  # hours between attempts to drop a copy
 
 
 def count_unused(hours: int, *, is_used: bool) -> tuple[int, bool]:
-    """Each hour: for how many a copy was not used, and whether to give it up now."""
+    """Update the count of hours for which a copy was unused. Return it and whether to drop the copy now."""
     hours = 0 if is_used else hours + 1
     return hours, hours >= UNUSED_HOURS and (hours - UNUSED_HOURS) % AGAIN_HOURS == 0
 
 
 class CopyChoice:
-    """Whether a site has a copy of a prefix. `measure` it each hour, and `end_day` each day."""
+    """Decides whether a site keeps a copy of a prefix. Call `measure` hourly and `end_day` daily."""
 
     def __init__(self, costs: Costs | None = None, *, has_copy: bool = False) -> None:
-        self._wants = has_copy  # what the policy would do
-        self._saved = 0.0  # what the other choice would have
+        self._wants = has_copy  # the policy's own choice
+        self._saved = 0.0  # bytes that the opposite choice would have saved
         self._read = self._written = 0.0
         self._size = 0.0
         self.rivals: Final = Rivals((ALWAYS, NEVER), costs)
 
     @property
     def has_copy(self) -> bool:
-        """Whether it should have one."""
+        """Whether the site should have a copy."""
         return self._wants if self.rivals.followed == POLICY else self.rivals.followed == ALWAYS
 
     def measure(self, *, read: float, written: float, size: float) -> bool:
-        """Bytes that this site read and others wrote in the last hour, and the size of all its keys.
+        """Record the last hour's traffic and return whether the site should have a copy.
 
-        Returns whether it should have a copy.
+        `read` is the bytes that this site read, `written` the bytes that other sites wrote, and `size` the
+        size of all keys.
         """
         cost = written if self._wants else read
         self._read += NEWEST * (read - self._read)
@@ -60,7 +61,10 @@ class CopyChoice:
         return self.has_copy
 
     def end_day(self) -> None:
-        """Follow the policy or a fixed choice: one that moves the copy has to save more than that costs."""
+        """Choose between the policy and the fixed choices.
+
+        Making or dropping the copy must save more than it costs.
+        """
         has_copy = self.has_copy
         choices = {POLICY: self._wants, ALWAYS: True, NEVER: False}
         self.rivals.end_day(

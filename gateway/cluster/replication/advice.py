@@ -1,4 +1,4 @@
-"""What an analyst advises, cut to what the rules allow. Without advice the fixed choice counts."""
+"""Validation of an analyst's advice against the rules. Without advice, the fixed choice applies."""
 
 from __future__ import annotations
 
@@ -10,22 +10,22 @@ import msgspec
 
 from gateway.cluster.replication.intelligent import WAIT
 
-SURE: Final = 0.5  # a forecast with less confidence changes nothing
-READ: Final = 0.5  # chance from which on a copy is expected to be read
-INVENTED: Final = 100.0  # times the largest value so far: no forecast is that far off
+SURE: Final = 0.5  # forecasts with a lower confidence are ignored
+READ: Final = 0.5  # probability from which a copy is expected to be read
+INVENTED: Final = 100.0  # a forecast above this multiple of the largest past value is implausible
 
 
 class Advice(msgspec.Struct, frozen=True, kw_only=True):
-    """What a figure will be in the next hour, and what to choose where there were choices."""
+    """An analyst's forecast of a value for the next hour, and its recommended choice, if any."""
 
     value: float
     confidence: float
     choice: str = ""
-    by: str = ""  # who says so
+    by: str = ""  # source of the advice
 
 
 def problem_of(advice: Advice, past: Sequence[float], choices: Collection[str]) -> str:
-    """Why it is not used, for people; empty where it is."""
+    """Return a human-readable reason why `advice` is invalid, or an empty string if it is valid."""
     most = INVENTED * max([1.0, *past])
     if not (math.isfinite(advice.value) and abs(advice.value) <= most):
         return f"found the forecast {advice.value:g}, expected at most {most:g}"
@@ -37,9 +37,10 @@ def problem_of(advice: Advice, past: Sequence[float], choices: Collection[str]) 
 
 
 def choose_send(advice: Advice, choices: Collection[str], *, rpo_s: float) -> str:
-    """One of `choices`; empty for the fixed one. The forecast is the lag of other sites, in seconds.
+    """Return the advised send mode from `choices`, or an empty string for the fixed one.
 
-    Where the analyst does not choose, and foresees more lag than the RPO allows, writers wait.
+    The forecast is the lag of the other sites in seconds. If the analyst makes no choice but predicts more
+    lag than the RPO allows, writers wait.
     """
     if advice.choice:
         return advice.choice if advice.choice in choices else ""
@@ -48,5 +49,8 @@ def choose_send(advice: Advice, choices: Collection[str], *, rpo_s: float) -> st
 
 
 def expects_reads(advice: Advice) -> bool | None:
-    """None: nobody knows. The forecast is the chance that a site reads its copy."""
+    """Return whether the site is expected to read its copy, or None if the confidence is too low.
+
+    The forecast is the probability of a read.
+    """
     return advice.value >= READ if advice.confidence >= SURE else None

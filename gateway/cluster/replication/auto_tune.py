@@ -1,7 +1,7 @@
-"""Batch, compression and sync interval: gradient descent in bounded steps, by what is measured.
+"""Automatic tuning of batch size, compression and sync interval by gradient descent in bounded steps.
 
-A setting is tried above and below its best value in periods that follow each other, so both have the same
-traffic. Such pairs are gathered until they say more than noise does.
+Each setting is tried above and below its best value in consecutive periods, so that both see the same
+traffic. Such pairs are collected until the difference is statistically significant.
 """
 
 from __future__ import annotations
@@ -14,54 +14,54 @@ import msgspec
 
 from gateway.cluster.replication.rivals import POLICY, Costs, Rivals
 
-TRY: Final = 1.25  # factor by which a setting is tried above and below
-STEP_MAX: Final = 2.0  # factor by which it changes at most; at least by what was tried
+TRY: Final = 1.25  # factor by which a setting is varied up and down
+STEP_MAX: Final = 2.0  # maximum factor of one step; the minimum is the trial factor
 RATE: Final = 0.5
-SURE: Final = 3.5  # standard errors that are enough for a step
-NOISE: Final = 0.5  # standard deviation of a pair, as a logarithm, until enough pairs tell their own …
-NOISE_PAIRS: Final = 2  # … which is after more than so many
-PAIR_MAX: Final = 1.0  # of a logarithm that counts: one odd period proves nothing
-PAIRS_KEPT: Final = 300  # about: older ones count less and less
-PAIRS_IN_TURN: Final = 16  # until the next setting has its turn
-PAUSE_MAX: Final = 4  # periods with the best values between two pairs, where no step helps any more
-PERIOD_S: Final = 20.0  # for which settings are used at least before they are judged …
-PERIOD_CHANGES: Final = 20  # … by so many changes at least
+SURE: Final = 3.5  # standard errors required for a step
+NOISE: Final = 0.5  # assumed standard deviation of a pair's log ratio, until enough are measured
+NOISE_PAIRS: Final = 2  # weight of that assumption, in pairs
+PAIR_MAX: Final = 1.0  # limit on a pair's log ratio, so that one outlier cannot dominate
+PAIRS_KEPT: Final = 300  # approximate number of pairs remembered; older ones decay
+PAIRS_IN_TURN: Final = 16  # pairs measured before moving on to the next setting
+PAUSE_MAX: Final = 4  # maximum periods at the best values between two pairs, once no step helps
+PERIOD_S: Final = 20.0  # minimum duration of a measurement period
+PERIOD_CHANGES: Final = 20  # minimum number of changes in a measurement period
 FIXED: Final = "as configured"
-FIXED_AFTER: Final = 300  # periods until the fixed choice is measured too; twice as many while it is dearer
+FIXED_AFTER: Final = 300  # periods between measurements of the fixed values; doubles while they cost more
 FIXED_AFTER_MAX: Final = 4000
 
 
 class Setting(msgspec.Struct, frozen=True, kw_only=True):
-    """A number that may be tuned."""
+    """A tunable numeric setting and its range."""
 
     name: str
     low: float
     high: float
-    start: float  # the fixed choice
+    start: float  # the fixed, untuned value
 
 
 class Evidence:
-    """How much dearer one choice is than another, by pairs of costs from the same traffic."""
+    """Running estimate of the cost ratio of two choices, from pairs of costs under the same traffic."""
 
     def __init__(self) -> None:
         self._count = self._sum = self._squares = 0.0
 
     def add(self, cost: float, other: float) -> None:
-        """Of two periods, one with each choice."""
+        """Add the costs of two periods, one with each choice."""
         ratio = min(max(math.log(cost / other), -PAIR_MAX), PAIR_MAX)
-        keep = 1 - 1 / PAIRS_KEPT
-        self._count = keep * self._count + 1
-        self._sum = keep * self._sum + ratio
-        self._squares = keep * self._squares + ratio * ratio
+        decay = 1 - 1 / PAIRS_KEPT
+        self._count = decay * self._count + 1
+        self._sum = decay * self._sum + ratio
+        self._squares = decay * self._squares + ratio * ratio
 
     @property
     def mean(self) -> float:
-        """The logarithm of the ratio."""
+        """The mean logarithm of the cost ratio."""
         return self._sum / self._count if self._count else 0.0
 
     @property
     def is_sure(self) -> bool:
-        """Whether noise alone would hardly look so."""
+        """Whether the difference is statistically significant."""
         if self._count <= 1:
             return False
         squares = NOISE_PAIRS * NOISE**2 + self._squares - self._sum * self.mean
@@ -70,7 +70,7 @@ class Evidence:
 
 
 class Period:
-    """Gathers what arrives until it is enough to judge the settings by."""
+    """Accumulates delivery delays until there are enough to evaluate the settings."""
 
     def __init__(self) -> None:
         self._begun_s: float | None = None
@@ -78,45 +78,51 @@ class Period:
         self._delays_s = 0.0
 
     def add(self, count: int, delay_s: float, *, now_s: float) -> float | None:
-        """Changes that arrived so late, in the mean. Returns the mean of the period once that is over."""
+        """Record `count` changes that arrived with a mean delay of `delay_s`.
+
+        Return the period's mean delay once it is complete, otherwise None.
+        """
         if self._begun_s is None:
             self._begun_s = now_s
         self._count += count
         self._delays_s += count * delay_s
         if now_s - self._begun_s < PERIOD_S or self._count < PERIOD_CHANGES:
             return None
-        found = self._delays_s / self._count
+        mean_delay_s = self._delays_s / self._count
         self._begun_s, self._count, self._delays_s = now_s, 0, 0.0
-        return found
+        return mean_delay_s
 
 
 class Tuner:
-    """Use `values` for a period, then say what it has cost with `measure`."""
+    """Tunes a set of settings. Use `values` for one period, then report its cost with `measure`."""
 
     def __init__(
         self, settings: Sequence[Setting], costs: Costs | None = None, best: Mapping[str, float] | None = None
     ) -> None:
-        """`costs`, `best`: what was kept of before."""
-        known = best or {}
+        """Initialise the tuner. `costs` and `best` are saved state from a previous run."""
+        saved = best or {}
         self._settings: Final = tuple(settings)
         self._best = [
-            math.log(min(max(known.get(one.name, one.start), one.low), one.high)) for one in settings
+            math.log(min(max(saved.get(setting.name, setting.start), setting.low), setting.high))
+            for setting in settings
         ]
-        self._evidence = [Evidence() for _ in settings]  # more of each, beside less
-        self._at = 0  # the setting that is tried
-        self._is_more_first = True  # in turns, so that growing traffic favours neither
-        self._first: float | None = None  # the cost of the first half of a pair
-        self._pairs = 0  # in this turn
-        self._pause = self._paused = 0  # periods between two pairs, and how many of them are left
-        self._fixed = Evidence()  # the fixed choice, beside the best values
+        self._evidence = [Evidence() for _ in settings]  # per setting: a higher value against a lower one
+        self._at = 0  # index of the setting being tried
+        self._is_more_first = True  # alternates, so that growing traffic favours neither
+        self._first: float | None = None  # cost of the first period of a pair
+        self._pairs = 0  # pairs measured for the current setting
+        self._pause = self._paused = 0  # periods between two pairs, and how many remain
+        self._fixed = Evidence()  # the fixed values against the best values
         self._fixed_after = self._until_fixed = FIXED_AFTER
-        self._beside: list[float] = []  # costs of the best values, of the fixed ones, and of the best again
+        self._beside: list[float] = []  # costs of three periods: best, fixed, and best values again
         self.rivals: Final = Rivals((FIXED,), costs)
 
     @property
     def best(self) -> Mapping[str, float]:
-        """The best values so far."""
-        return {one.name: math.exp(best) for one, best in zip(self._settings, self._best, strict=True)}
+        """The best values found so far."""
+        return {
+            setting.name: math.exp(best) for setting, best in zip(self._settings, self._best, strict=True)
+        }
 
     @property
     def _is_beside_fixed(self) -> bool:
@@ -124,19 +130,28 @@ class Tuner:
 
     @property
     def values(self) -> Mapping[str, float]:
-        """For the next period."""
-        found = dict(self.best)
+        """The values to use in the next period."""
+        values = dict(self.best)
         if self._is_beside_fixed:
-            return {one.name: one.start for one in self._settings} if len(self._beside) == 1 else found
+            return (
+                {setting.name: setting.start for setting in self._settings}
+                if len(self._beside) == 1
+                else values
+            )
         if self._paused:
-            return found
-        one = self._settings[self._at]
+            return values
+        setting = self._settings[self._at]
         is_more = self._is_more_first == (self._first is None)
-        found[one.name] = min(max(found[one.name] * (TRY if is_more else 1 / TRY), one.low), one.high)
-        return found
+        values[setting.name] = min(
+            max(values[setting.name] * (TRY if is_more else 1 / TRY), setting.low), setting.high
+        )
+        return values
 
     def measure(self, cost: float) -> None:
-        """What the period with these `values` has cost, for one change. What is no cost changes nothing."""
+        """Record the cost per change of the period that used `values`.
+
+        A cost that is not positive and finite is ignored.
+        """
         if not (math.isfinite(cost) and cost > 0):
             return
         if self._is_beside_fixed:
@@ -153,14 +168,14 @@ class Tuner:
         self._until_fixed -= 1
 
     def _learn(self, more: float, less: float) -> None:
-        evidence, one = self._evidence[self._at], self._settings[self._at]
+        evidence, setting = self._evidence[self._at], self._settings[self._at]
         evidence.add(more, less)
         self._pairs += 1
         if evidence.is_sure:
             slope = abs(evidence.mean) / (2 * math.log(TRY))
             step = min(max(RATE * slope, math.log(TRY)), math.log(STEP_MAX))
             new = self._best[self._at] - math.copysign(step, evidence.mean)
-            self._best[self._at] = min(max(new, math.log(one.low)), math.log(one.high))
+            self._best[self._at] = min(max(new, math.log(setting.low)), math.log(setting.high))
             self._evidence[self._at] = Evidence()
             self._pause = 0
         elif self._pairs >= PAIRS_IN_TURN:
@@ -172,7 +187,9 @@ class Tuner:
         self._at = (self._at + 1) % len(self._settings)
 
     def _compare_with_fixed(self, cost: float) -> None:
-        """It is measured between two periods with the best values: all three have the same traffic."""
+        """Measure the fixed values between two periods with the best values, so that all see the same
+        traffic.
+        """
         self._beside.append(cost)
         if len(self._beside) < 3:
             return
@@ -182,7 +199,7 @@ class Tuner:
         self._fixed.add(fixed, tuned)
         self.rivals.add({POLICY: tuned, FIXED: fixed})
         if self._fixed.mean < 0 and self._fixed.is_sure:
-            self._best = [math.log(one.start) for one in self._settings]
+            self._best = [math.log(setting.start) for setting in self._settings]
             self._evidence = [Evidence() for _ in self._settings]
             self._fixed = Evidence()
         is_dearer = self._fixed.mean > 0

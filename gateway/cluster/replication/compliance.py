@@ -1,4 +1,4 @@
-"""Where data may lie, how long it must stay, and how long it may."""
+"""The compliance policy: where data may be stored, and its minimum and maximum retention."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ from gateway.cluster.replication.rules import RuleFinder
 
 
 class Law(msgspec.Struct, frozen=True, kw_only=True):
-    """What a rule demands of its keys."""
+    """The compliance requirements of one rule."""
 
     match: str
-    sites: frozenset[str]  # where they may lie
-    keep_s: float = 0.0  # for how long nobody may remove or replace them
-    delete_after_s: float = 0.0  # when they have to be gone; 0: never
+    sites: frozenset[str]  # sites where the keys may be stored
+    keep_s: float = 0.0  # minimum retention: keys cannot be deleted or replaced before this age
+    delete_after_s: float = 0.0  # age at which keys must be deleted; 0 means never
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """A key as a site's store has it, or had it."""
+    """A current or deleted key in a site's store."""
 
     key: bytes
-    age_s: float  # since it was written; of a removed one: when it was removed
+    age_s: float  # time since it was written; for a deleted key, its age at deletion
     is_removed: bool = False
 
 
 class Violation(msgspec.Struct, frozen=True, kw_only=True):
-    """What is against a rule."""
+    """A key that violates a compliance rule."""
 
     key: str
     match: str
@@ -37,48 +37,48 @@ class Violation(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Compliance:
-    """The laws of all rules. Keys without a rule stay at their site."""
+    """The compliance requirements of all rules. Keys without a rule stay at their site."""
 
     def __init__(self, laws: Sequence[Law]) -> None:
         self._laws: Final = tuple(laws)
         self._rules: Final = RuleFinder([law.match for law in laws])
 
     def law(self, key: bytes) -> Law | None:
-        """That of a key."""
+        """Return the requirements that apply to `key`, or None."""
         at = self._rules.find(key)
         return None if at is None else self._laws[at]
 
     def may_change(self, key: bytes, age_s: float) -> bool:
-        """Whether somebody may remove or replace it at that age."""
+        """Return whether `key` may be deleted or replaced at the given age."""
         law = self.law(key)
         return law is None or age_s >= law.keep_s
 
     def must_go(self, key: bytes, age_s: float) -> bool:
-        """Whether its time is over."""
+        """Return whether `key` has exceeded its maximum retention."""
         law = self.law(key)
         return law is not None and 0 < law.delete_after_s <= age_s
 
     def violations(self, site: str, entries: Iterable[Entry], *, late_s: float = 0.0) -> Iterator[Violation]:
-        """What a site's store says against the rules. `late_s`: how long a removal may take."""
-        for one in entries:
-            law = self.law(one.key)
+        """Yield the rule violations among a site's `entries`. `late_s` is the grace period for deletions."""
+        for entry in entries:
+            law = self.law(entry.key)
             if law is None:
                 continue
-            found = expected = ""
-            if one.is_removed:
-                if one.age_s < law.keep_s:
-                    found, expected = f"removed after {days(one.age_s)}", f"kept for {days(law.keep_s)}"
+            actual = expected = ""
+            if entry.is_removed:
+                if entry.age_s < law.keep_s:
+                    actual, expected = f"removed after {days(entry.age_s)}", f"kept for {days(law.keep_s)}"
             elif site not in law.sites:
-                found, expected = f"at {site}", f"at {', '.join(sorted(law.sites))} only"
-            elif law.delete_after_s and one.age_s > law.delete_after_s + late_s:
-                found, expected = f"{days(one.age_s)} old", f"removed after {days(law.delete_after_s)}"
-            if found:
-                name = one.key.decode(errors="backslashreplace")
-                yield Violation(key=name, match=law.match, found=found, expected=expected)
+                actual, expected = f"at {site}", f"at {', '.join(sorted(law.sites))} only"
+            elif law.delete_after_s and entry.age_s > law.delete_after_s + late_s:
+                actual, expected = f"{days(entry.age_s)} old", f"removed after {days(law.delete_after_s)}"
+            if actual:
+                name = entry.key.decode(errors="backslashreplace")
+                yield Violation(key=name, match=law.match, found=actual, expected=expected)
 
 
 def days(for_s: float) -> str:
-    """A duration for people."""
+    """Format a duration in days, hours, minutes or seconds."""
     for unit, size in (("d", 86_400), ("h", 3600), ("m", 60)):
         if for_s >= size:
             return f"{for_s / size:.3g} {unit}" if for_s < 1000 * size else f"{for_s / size:.0f} {unit}"

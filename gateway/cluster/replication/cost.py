@@ -1,4 +1,6 @@
-"""When to send, and over which line: within the recovery point (RPO) and the budget."""
+"""The cost policy: when to send and over which network link, within the recovery point objective (RPO) and
+budget.
+"""
 
 from __future__ import annotations
 
@@ -7,42 +9,42 @@ from typing import Final
 
 import msgspec
 
-WAIT_S_MAX: Final = 24 * 3600.0  # for a cheaper line, where a rule has no RPO
-SAFE: Final = 0.8  # of the RPO: the rest is for a line that fails just then
+WAIT_S_MAX: Final = 24 * 3600.0  # maximum wait for a cheaper link if the rule has no RPO
+SAFE: Final = 0.8  # usable fraction of the RPO; the rest is a margin for a link failure
 GIGABYTE: Final = 1e9
 
 
 class LineOffer(msgspec.Struct, frozen=True, kw_only=True):
-    """A line to a site, as it is now."""
+    """The current price and state of a network link to a site."""
 
     name: str
-    price: float  # of a gigabyte
-    bytes_per_s: float  # 0: not known
+    price: float  # per gigabyte
+    bytes_per_s: float  # 0 if unknown
     is_up: bool = True
 
 
 class Waiting(msgspec.Struct, frozen=True, kw_only=True):
-    """What another site lacks."""
+    """The backlog of changes for another site."""
 
     size: int  # bytes
-    oldest_s: float  # since when
+    oldest_s: float  # age of the oldest change
     is_urgent: bool = False
 
 
 def choose_line(
     waiting: Waiting, lines: Sequence[LineOffer], *, rpo_s: float = 0.0, budget: float | None = None
 ) -> LineOffer | None:
-    """The line over which it goes now; None: it waits.
+    """Return the network link over which to send the backlog now, or None to wait.
 
-    It waits for a cheaper line that is down, as long as the RPO allows. `rpo_s` 0: there is none. `budget`:
-    what may still be spent; only urgent changes go beyond it.
+    Wait for a cheaper link that is down for as long as the RPO allows. An `rpo_s` of 0 means no RPO. `budget`
+    is the remaining budget, which only urgent changes may exceed.
     """
     working = sorted((line for line in lines if line.is_up), key=lambda line: (line.price, -line.bytes_per_s))
     if not working:
         return None
     left_s = SAFE * (rpo_s or WAIT_S_MAX) - waiting.oldest_s
     best = next((line for line in working if _takes_s(waiting, line) <= left_s), None)
-    if best is None:  # the RPO is at stake: the fastest
+    if best is None:  # the RPO is at risk: use the fastest link
         best = min(working, key=lambda line: (_takes_s(waiting, line), line.price))
         is_late = True
     else:

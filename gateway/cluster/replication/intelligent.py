@@ -1,6 +1,6 @@
-"""What becomes of a change: its writer waits for another site, it goes later, or it never leaves.
+"""The send mode of a change: the writer waits for another site, it is sent later, or it is never sent.
 
-A rule says so for all its keys, or by a label that a key has.
+A rule sets the mode for all its keys, or selects it by the value of a label.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ NEVER: Final = "never"
 
 
 class SendBy(Protocol):
-    """As the configuration has it: values of a label, by what becomes of keys with them."""
+    """The configured label name and the label values that select each send mode."""
 
     @property
     def label(self) -> str: ...
@@ -29,16 +29,16 @@ class SendBy(Protocol):
 
 
 def choose(labels: Mapping[str, object], by: SendBy, *, otherwise: str) -> str:
-    """`WAIT`, `LATER` or `NEVER`. `otherwise`: for keys without such a label."""
+    """Return `WAIT`, `LATER` or `NEVER` for a key's labels, or `otherwise` if no label value matches."""
     if by.label not in labels:
         return otherwise
     value = labels[by.label]
-    choices = {NEVER: by.never, WAIT: by.wait, LATER: by.later}  # the strictest first: 1 and 1.0 both match
+    choices = {NEVER: by.never, WAIT: by.wait, LATER: by.later}  # strictest first, as 1 and 1.0 both match
     return next((choice for choice, texts in choices.items() if _is_among(value, texts)), otherwise)
 
 
 def _is_among(value: object, texts: Sequence[str]) -> bool:
-    """Numbers are compared by value, as in queries."""
+    """Return whether `value` is one of `texts`. Numbers are compared by value, as in queries."""
     if isinstance(value, bool):
         return str(value).lower() in texts
     return str(value) in texts or (isinstance(value, int | float) and value in map(_number, texts))

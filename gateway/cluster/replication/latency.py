@@ -1,4 +1,4 @@
-"""Which site leads a prefix: the one for which clients wait least when they write."""
+"""The latency policy: choose the leading site of a prefix so that clients' total write latency is lowest."""
 
 from __future__ import annotations
 
@@ -7,31 +7,31 @@ from typing import Final, TypeAlias
 
 from gateway.cluster.replication.rivals import POLICY, Costs, Rivals
 
-NEWEST: Final = 0.7  # weight of the last period
-BETTER: Final = 0.8  # of what clients wait now: less is not worth a change
-MOVE_S: Final = 2.0  # for which writes wait while the lead moves
+NEWEST: Final = 0.7  # smoothing weight of the latest period
+BETTER: Final = 0.8  # move only if the wait falls below this fraction of the current one
+MOVE_S: Final = 2.0  # how long writes are blocked while leadership moves
 
 Delays: TypeAlias = Mapping[tuple[str, str], float]
-"""How long a write takes in seconds, from a client's site to a leading one: the same, too."""
+"""Write latency in seconds by (client site, leading site), including pairs of the same site."""
 
 
 class LeadChoice:
-    """Of one prefix. `measure` it each hour, and `end_day` each day."""
+    """Chooses the leading site of one prefix. Call `measure` hourly and `end_day` daily."""
 
-    def __init__(self, sites: Collection[str], lead: str, costs: Costs | None = None) -> None:
-        """`sites`: that may lead. `lead`: that does."""
+    def __init__(self, sites: Collection[str], leader: str, costs: Costs | None = None) -> None:
+        """Initialise the choice. `sites` are the candidates and `leader` is the current leader."""
         self._sites: Final = tuple(sites)
-        self._best = lead  # what the policy would choose
+        self._best = leader  # the policy's own choice
         self._writes: dict[str, float] = {}
         self.rivals: Final = Rivals(self._sites, costs)
 
     @property
     def lead(self) -> str:
-        """Who should lead."""
+        """The site that should lead."""
         return self._best if self.rivals.followed == POLICY else self.rivals.followed
 
     def measure(self, writes: Mapping[str, float], delays: Delays, *, period_s: float = 3600.0) -> str:
-        """Writes of each site's clients in the last period. Returns who should lead."""
+        """Record each site's number of writes in the last period, and return the site that should lead."""
         costs = {site: waits_s(site, writes, delays) for site in self._sites}
         costs[POLICY] = costs[self._best]
         for site in {**self._writes, **writes}:
@@ -47,11 +47,11 @@ class LeadChoice:
         return self.lead
 
 
-def waits_s(lead: str, writes: Mapping[str, float], delays: Delays) -> float:
-    """How long clients wait in all where that site leads."""
-    return sum([count * delays.get((site, lead), 0.0) for site, count in writes.items()])
+def waits_s(leader: str, writes: Mapping[str, float], delays: Delays) -> float:
+    """Return the clients' total write latency, in seconds, if the given site leads."""
+    return sum([count * delays.get((site, leader), 0.0) for site, count in writes.items()])
 
 
 def move_s(writes: Mapping[str, float], period_s: float) -> float:
-    """How long they wait in all for a change of the lead."""
+    """Return the total extra wait, in seconds, that a change of leader causes."""
     return sum(writes.values()) * MOVE_S / period_s * MOVE_S / 2

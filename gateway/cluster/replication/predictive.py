@@ -1,6 +1,7 @@
-"""What is fetched ahead: what a site probably reads in its next shift.
+"""The predictive policy: prefetch the data that a site will probably read in its next shift.
 
-Exponential smoothing by weekday and shift; where another method foresaw a key better, that one.
+It uses exponential smoothing by weekday and shift, or another forecast method where that has predicted a key
+better.
 """
 
 from __future__ import annotations
@@ -13,41 +14,47 @@ import msgspec
 
 from gateway.cluster.replication.rivals import POLICY, Costs, Rivals
 
-SHIFTS: Final = 21  # of a week
-NEWEST: Final = 0.5  # weight of the last week
-SURE: Final = 0.6  # less probable ones are not fetched
-SHIFTS_MIN: Final = 24  # that the other method needs
+SHIFTS: Final = 21  # shifts per week
+NEWEST: Final = 0.5  # smoothing weight of the latest week
+SURE: Final = 0.6  # minimum read probability for prefetching
+SHIFTS_MIN: Final = 24  # shifts of history that the alternative method needs
 SHIFTS_MAX: Final = 126
-WAITS: Final = 1.0  # what a first read that waits costs, in sizes of what it waits for
-HITS: Final = 0.8  # share of what is fetched ahead that has to be of use
+WAITS: Final = 1.0  # cost of a cache miss, as a multiple of the size of the data
+HITS: Final = 0.8  # minimum fraction of prefetched data that must be read
 ON_DEMAND: Final = "on demand"
-WRONG: Final = 0.05  # mean square error from which on the other method is asked too
+WRONG: Final = 0.05  # mean squared error above which the alternative method is also tried
 
 Method: TypeAlias = Callable[[Sequence[float], int], float | None]
-"""(values, steps ahead) → value, as `gateway.features.forecasts.forecast` has them."""
+"""A forecast function, (values, steps ahead) → value, as in `gateway.features.forecasts.forecast`."""
 
 
 class Habit(msgspec.Struct):
-    """How often something was read. It is kept."""
+    """The persisted read history of one item."""
 
-    shifts: dict[int, float] = {}  # by shift of the week: the smoothed share of weeks in which it was
-    past: list[float] = []  # 1 for each shift in which it was, 0 for others; the newest last
-    smoothing_error: float = 0.0  # mean square, newer ones count more
+    shifts: dict[int, float] = {}  # shift of the week → smoothed fraction of weeks with a read
+    past: list[float] = []  # 1 for each shift with a read, otherwise 0; newest last
+    smoothing_error: float = 0.0  # exponentially weighted mean squared error
     other_error: float = 0.25
 
 
 class Reads:
-    """Of one site: `end_shift` tells what it read, `expect` what it will."""
+    """Read forecasts for one site.
+
+    `end_shift` records what it read, and `expect` predicts what it will read.
+    """
 
     def __init__(self, habits: dict[str, Habit] | None = None, *, other: Method | None = None) -> None:
-        """`other`: the method that is tried beside smoothing, such as a small ARIMA."""
+        """Initialise the forecasts.
+
+        `other` is an alternative method tried alongside smoothing, such as a small ARIMA.
+        """
         self.habits: Final = {} if habits is None else habits
         self._other: Final = other
         self._foreseen: dict[str, tuple[float, float | None]] = {}
 
     def expect(self, shift: int) -> dict[str, float]:
-        """How probable it is that each is read in the coming shift, which is that of the week."""
-        found: dict[str, float] = {}
+        """Return the probability that each item is read in the coming `shift` of the week."""
+        probabilities: dict[str, float] = {}
         self._foreseen.clear()
         for name, habit in self.habits.items():
             smoothed, other = habit.shifts.get(shift, 0.0), None
@@ -56,11 +63,11 @@ class Reads:
                 other = None if other is None or not math.isfinite(other) else min(max(other, 0.0), 1.0)
             self._foreseen[name] = smoothed, other
             is_better = other is not None and habit.other_error < habit.smoothing_error
-            found[name] = other if is_better and other is not None else smoothed
-        return found
+            probabilities[name] = other if is_better and other is not None else smoothed
+        return probabilities
 
     def end_shift(self, shift: int, read: Collection[str]) -> None:
-        """What was read in it."""
+        """Record the items that were read during `shift`."""
         for name in read:
             if name not in self.habits:
                 self.habits[name] = Habit()
@@ -79,18 +86,18 @@ class Reads:
 
 
 class Cache:
-    """What a site has of other sites' data, within a size: the one that was read longest ago goes first."""
+    """Model of a site's size-limited LRU cache of other sites' data."""
 
-    def __init__(self, room: float) -> None:
-        self.room: Final = room
-        self.sizes: Final[dict[str, float]] = {}  # the one read last is last
+    def __init__(self, capacity: float) -> None:
+        self.room: Final = capacity
+        self.sizes: Final[dict[str, float]] = {}  # most recently read last
         self.waits = 0
         self.fetched = 0.0
-        self.hits = 1.0  # the share of what was fetched ahead that was read, newer ones count more
-        self._ahead: set[str] = set()  # fetched, and not read since
+        self.hits = 1.0  # exponentially weighted fraction of prefetched items that were read
+        self._ahead: set[str] = set()  # prefetched and not yet read
 
     def read(self, name: str, size: float) -> bool:
-        """Whether it was there."""
+        """Record a read and return whether it was a cache hit."""
         is_there = self.sizes.pop(name, None) is not None
         self._judge(name, 1.0)
         if not is_there:
@@ -100,14 +107,14 @@ class Cache:
         return is_there
 
     def fetch(self, name: str, size: float) -> None:
-        """Before somebody reads it."""
+        """Prefetch an item."""
         if self.sizes.pop(name, None) is None:
             self.fetched += size
             self._ahead.add(name)
         self._put(name, size)
 
     def forget(self, name: str) -> None:
-        """It has changed."""
+        """Evict an item that has changed."""
         self.sizes.pop(name, None)
         self._judge(name, 0.0)
 
@@ -125,20 +132,23 @@ class Cache:
 
 
 class Prefetch:
-    """What one site fetches ahead. A plain cache is reckoned beside it, and followed if cheaper."""
+    """Chooses what one site prefetches. A plain cache is simulated alongside and used if it is cheaper."""
 
-    def __init__(self, room: float, reads: Reads, costs: Costs | None = None) -> None:
-        """`room`: bytes that it may keep."""
+    def __init__(self, capacity: float, reads: Reads, costs: Costs | None = None) -> None:
+        """Initialise the policy. `capacity` is the cache capacity in bytes."""
         self._reads: Final = reads
-        self._room: Final = room
-        self._with: Final = Cache(room)
-        self._without: Final = Cache(room)
+        self._room: Final = capacity
+        self._with: Final = Cache(capacity)
+        self._without: Final = Cache(capacity)
         self._read: dict[str, float] = {}
-        self.chances: Mapping[str, float] = {}  # of each to be read in this shift
+        self.chances: Mapping[str, float] = {}  # each item's probability of a read in this shift
         self.rivals: Final = Rivals((ON_DEMAND,), costs)
 
     def begin_shift(self, shift: int, sizes: Mapping[str, float]) -> list[str]:
-        """What to fetch now, the most probable first. `sizes`: of all that there is."""
+        """Return the items to prefetch now, most probable first.
+
+        `sizes` has the size of every existing item.
+        """
         expected = self.chances = self._reads.expect(shift)
         likely = sorted(
             (name for name, chance in expected.items() if chance >= SURE and name in sizes),
@@ -150,23 +160,23 @@ class Prefetch:
             if left < 0:
                 break
             chosen.append(name)
-        for name in reversed(chosen):  # the most probable goes last
+        for name in reversed(chosen):  # so that the most probable is evicted last
             self._with.fetch(name, sizes[name])
         return chosen if self.rivals.followed == POLICY and self._with.hits >= HITS else []
 
     def read(self, name: str, size: float) -> None:
-        """Somebody reads it."""
+        """Record a read of an item."""
         self._read[name] = size
         self._with.read(name, size)
         self._without.read(name, size)
 
     def changed(self, name: str) -> None:
-        """Another site wrote it."""
+        """Record that another site changed an item."""
         self._with.forget(name)
         self._without.forget(name)
 
     def end_shift(self, shift: int) -> None:
-        """Learn from it."""
+        """Update the forecasts and costs at the end of a shift."""
         self._reads.end_shift(shift, self._read)
         mean = sum(self._read.values()) / max(1, len(self._read))
         self.rivals.add(

@@ -1,4 +1,4 @@
-"""Who goes first on a full line: the most urgent, but each class has its turns, so that none starves."""
+"""The priority policy for a saturated network link: urgent data first, but every class gets a share."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ from collections.abc import Sequence
 from typing import Final
 
 SHARES: Final = (9, 2, 1)
-"""Of twelve turns, where all have something to send: urgent, normal, bulk. What one does not use goes to
-the most urgent that waits."""
+"""Turns out of twelve for urgent, normal and bulk data when all have something to send.
+
+An unused turn goes to the most urgent waiting class.
+"""
 
 
 class Turns:
-    """Whose turn it is, again and again. Shares are spread evenly, so nobody waits long for its own."""
+    """Smooth weighted round-robin scheduler. Turns are spread evenly, so that no class waits long."""
 
     def __init__(self, shares: Sequence[int] = SHARES) -> None:
         self._shares: Final = tuple(shares)
@@ -19,12 +21,15 @@ class Turns:
         self._shares_due: Final = [0] * len(shares)
 
     def next(self, waiting: Sequence[object]) -> int | None:
-        """The class that sends now. `waiting`: for each whether it has something. None: nobody has."""
+        """Return the index of the class that sends next, or None if all are empty.
+
+        `waiting` has a true value for each class that has data.
+        """
         shares_due = self._shares_due
         for at, share in enumerate(self._shares):
             shares_due[at] += share
-        turn = max(range(len(shares_due)), key=shares_due.__getitem__)
-        shares_due[turn] -= self._total
-        if waiting[turn]:
-            return turn
-        return next((at for at, one in enumerate(waiting) if one), None)
+        selected = max(range(len(shares_due)), key=shares_due.__getitem__)
+        shares_due[selected] -= self._total
+        if waiting[selected]:
+            return selected
+        return next((at for at, has_data in enumerate(waiting) if has_data), None)

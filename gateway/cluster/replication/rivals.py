@@ -1,4 +1,7 @@
-"""What a policy and its fixed rivals would have cost: the cheapest of the last days is followed."""
+"""Comparison of a policy with fixed alternatives.
+
+The one that was cheapest over the last few days is used.
+"""
 
 from __future__ import annotations
 
@@ -8,25 +11,28 @@ from typing import Final
 
 import msgspec
 
-POLICY: Final = "policy"  # what the policy itself would have done
+POLICY: Final = "policy"  # name under which the policy's own choice is recorded
 DAYS: Final = 3
-CLEAR: Final = 10.0  # times the cost of the best fixed choice that the next one has where demand is one-sided
-SAME: Final = 0.001  # difference of costs that is none
-BETTER: Final = 0.95  # of the cost of the one that is followed: less is no reason to change
+CLEAR: Final = 10.0  # demand is one-sided if the second-best fixed choice costs this many times the best
+SAME: Final = 0.001  # relative cost difference that counts as equal
+BETTER: Final = 0.95  # switch only if the cost falls below this fraction of the current choice's
 
 
 class Costs(msgspec.Struct):
-    """As they are kept: the newest day last, which is not over yet."""
+    """Persisted daily costs of each choice. The last day is the current, incomplete one."""
 
     followed: str = POLICY
     days: list[dict[str, float]] = []
 
 
 class Rivals:
-    """All are reckoned beside each other, whichever is followed."""
+    """Tracks the costs of a policy and its fixed alternatives, whichever of them is in use."""
 
     def __init__(self, names: Sequence[str], costs: Costs | None = None, *, days: int = DAYS) -> None:
-        """`names`: of the fixed choices. `costs`: what was kept of before."""
+        """Initialise the comparison.
+
+        `names` are the fixed choices; `costs` is saved state from a previous run.
+        """
         self.names: Final = (POLICY, *names)
         self.costs: Final = costs or Costs(days=[])
         self._days: Final = days
@@ -37,28 +43,33 @@ class Rivals:
 
     @property
     def followed(self) -> str:
-        """`POLICY`, or the name of a fixed choice."""
+        """The choice in use: `POLICY`, or the name of a fixed choice."""
         return self.costs.followed
 
     def add(self, costs: Mapping[str, float]) -> None:
-        """What each would have cost since the last call. One that is no number changes nothing."""
+        """Add what each choice would have cost since the last call.
+
+        Ignore all if any cost is negative or not finite.
+        """
         if all(math.isfinite(cost) and cost >= 0 for cost in costs.values()):
             today = self.costs.days[-1]
             for name, cost in costs.items():
                 today[name] = today.get(name, 0.0) + cost
 
     def totals(self) -> dict[str, float]:
-        """Of the last days, each."""
+        """Return each choice's total cost over the last few days."""
         return {name: sum([day.get(name, 0.0) for day in self.costs.days]) for name in self.names}
 
     def end_day(self, change: Mapping[str, float] | None = None) -> str:
-        """Choose for the next one. `change`: what it would cost to follow each from now on."""
+        """Select and return the choice for the next day. `change` is the cost of switching to each choice."""
         totals = self.totals()
         expected = {name: total + (change or {}).get(name, 0.0) for name, total in totals.items()}
         best = min(expected, key=expected.__getitem__)
-        fixed, next_one = sorted([*[cost for name, cost in expected.items() if name != POLICY], math.inf])[:2]
-        if abs(expected[POLICY] - fixed) <= SAME * fixed and next_one > CLEAR * fixed:
-            self.costs.followed = POLICY  # it does the same now, and is quicker when demand changes
+        fixed, second_best = sorted([*[cost for name, cost in expected.items() if name != POLICY], math.inf])[
+            :2
+        ]
+        if abs(expected[POLICY] - fixed) <= SAME * fixed and second_best > CLEAR * fixed:
+            self.costs.followed = POLICY  # it costs the same now and adapts faster when demand changes
         elif expected[best] < BETTER * totals[self.costs.followed]:
             self.costs.followed = best
         self.costs.days.append({})

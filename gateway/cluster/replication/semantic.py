@@ -1,4 +1,4 @@
-"""What belongs together shows up whole: a recipe with its pictures and parameters."""
+"""The semantic policy: related keys, such as a recipe with its pictures and parameters, appear atomically."""
 
 from __future__ import annotations
 
@@ -9,13 +9,16 @@ _NAME: Final = re.compile(r"\{[^{}/]*\}")
 
 
 class KeySet:
-    """Keys that belong together: `recipes/{name}/*` makes one set of all that begin with `recipes/a/`."""
+    """A pattern that groups related keys.
+
+    With `recipes/{name}/*`, all keys under `recipes/a/` form one set.
+    """
 
     def __init__(self, pattern: str) -> None:
         parts = _NAME.split(pattern.removesuffix("*"))
         self._pattern: Final = re.compile(b"[^/]+".join(re.escape(part.encode()) for part in parts))
 
     def find(self, key: bytes) -> bytes:
-        """With what all keys of the set begin that this one is in; empty where it is in none."""
-        found = self._pattern.match(key)
-        return b"" if found is None else found[0]
+        """Return the common prefix of the set that contains `key`, or empty bytes if it is in no set."""
+        match = self._pattern.match(key)
+        return b"" if match is None else match[0]

@@ -1,4 +1,4 @@
-"""What stands between gRPC and a service: who calls, whether they may, and errors as statuses."""
+"""The layer between gRPC and a service: authentication, authorisation and mapping of errors to statuses."""
 
 from __future__ import annotations
 
@@ -30,123 +30,134 @@ Context: TypeAlias = "grpc.aio.ServicerContext[Any, Any]"
 
 
 class Application(Protocol):
-    """Who calls."""
+    """The authenticated application that makes a call."""
 
     @property
     def name(self) -> str:
-        """As audit, metrics and `Details.application` have it."""
+        """The name used in the audit log, the metrics and `Details.application`."""
         ...
 
     @property
     def quota_bytes(self) -> int:
-        """How many bytes it may store; 0 is no limit."""
+        """The number of bytes that the application may store; 0 means no limit."""
         ...
 
     def may_read(self, key: str) -> bool:
-        """Whether lists, queries and watches show it this key. Calls that name a key are judged before."""
+        """Return whether lists, queries and watches may include `key`.
+
+        Calls that name a key are authorised earlier.
+        """
         ...
 
     def may_read_tag(self, tag: str) -> bool:
-        """Whether lists and subscriptions show it this tag, DEVICE/TAG."""
+        """Return whether lists and subscriptions may include `tag`, given as DEVICE/TAG."""
         ...
 
 
 class ProvisionalRefusal(Failure):
-    """A judge's refusal that rests on figures that may be outdated."""
+    """A rejection based on usage figures that may be outdated."""
 
-    def __init__(self, refusal: Failure, recheck: Callable[[], Awaitable[Application]]) -> None:
-        """`recheck`: judges again with fresh figures. Returns the caller, or raises the final `Failure`."""
-        super().__init__(refusal.reason, str(refusal))
+    def __init__(self, rejection: Failure, recheck: Callable[[], Awaitable[Application]]) -> None:
+        """Wrap a rejection.
+
+        `recheck` repeats the check with fresh figures, and returns the caller or raises `Failure`.
+        """
+        super().__init__(rejection.reason, str(rejection))
         self.recheck: Final = recheck
 
 
 class Judge(Protocol):
-    """Decides about every call, before the service sees it. All methods answer at once, from memory.
+    """Authorises every call before the service sees it. All methods return immediately, without I/O.
 
     `admit` and `judge` can raise `ProvisionalRefusal` for a write.
     """
 
     def admit(self, method: str, request: Any, context: Context) -> Application:
-        """Who it is. Raises `Failure` where they may not.
+        """Authenticate and authorise a call, and return the caller. Raise `Failure` if it is not allowed.
 
-        `method`: as `edgegateway.v1.StorageService/Read`. `request`: None where the client sends a stream.
+        `method` has the form `edgegateway.v1.StorageService/Read`. `request` is None for a client stream.
         """
         ...
 
     def judge(self, method: str, request: Any, application: Any, context: Context) -> None:
-        """Whether somebody who was admitted may do this too. Raises `Failure`."""
+        """Authorise a further request from an admitted application. Raise `Failure` if it is not allowed."""
         ...
 
-    def readmit(self, method: str, request: Any, application: Any, answer: Any) -> float:
-        """Asked before each answer leaves: how many seconds the next one of a stream has to wait.
+    def readmit(self, method: str, request: Any, application: Any, response: Any) -> float:
+        """Check access before each response is sent, and return the seconds to wait before a stream's next
+        one.
 
-        Raises `Failure` where the token has ended meanwhile, or the right to hear this. `application`: as
-        `admit` returned it.
+        Raise `Failure` if the token has expired or been revoked, or the application may no longer receive the
+        response. `application` is the result of `admit`.
         """
         ...
 
 
 class Call:
-    """What a method of a service gets besides the request."""
+    """The call context that a service method receives in addition to the request."""
 
     __slots__ = ("_judge", "application", "context")
 
-    def __init__(self, application: Application, context: Context, judge: Judge) -> None:
+    def __init__(self, application: Application, context: Context, authoriser: Judge) -> None:
         self.application: Final = application
         self.context: Final = context
-        self._judge: Final = judge
+        self._judge: Final = authoriser
 
     def judge(self, method: str, part: Any) -> None:
-        """A part of the request, as if it were a call of its own. Raises `Failure`."""
+        """Authorise one part of the request as if it were a separate call.
+
+        Raise `Failure` if it is not allowed.
+        """
         self._judge.judge(method, part, self.application, self.context)
 
     def left_s(self) -> float | None:
-        """Until the client gives up; None: it does not."""
+        """Return the seconds until the client's deadline, or None if there is none."""
         return self.context.time_remaining()
 
 
 class RpcService(Protocol):
-    """Methods called as in the schema: `async def Read(self, request, call: Call) -> ReadResponse`.
+    """A service whose methods are named as in the schema: `async def Read(self, request, call: Call) ->
+    ReadResponse`.
 
-    Those that answer a stream are asynchronous generators. What one lacks, another one with the same
-    descriptor can have; what none has is answered with UNIMPLEMENTED.
+    Server-streaming methods are asynchronous generators. Several objects with the same descriptor can share
+    the methods of a service. A method that none implements returns UNIMPLEMENTED.
     """
 
     @property
     def descriptor(self) -> ServiceDescriptor:
-        """Of the service in the schema."""
+        """The descriptor of the service in the schema."""
         ...
 
 
 def handler_of(
     services: Iterable[RpcService],
     descriptor: ServiceDescriptor,
-    judge: Judge,
+    authoriser: Judge,
     parser_of: Callable[[Descriptor], RequestParser] | None = None,
 ) -> grpc.GenericRpcHandler[Any, Any]:
-    """For `grpc.aio.Server.add_generic_rpc_handlers`: all methods of one service of the schema.
+    """Return a handler for all methods of one service, for `grpc.aio.Server.add_generic_rpc_handlers`.
 
     With `parser_of` the handlers take requests as bytes, without it as parsed messages.
     """
-    found: dict[str, Any] = {}
+    handlers: dict[str, Any] = {}
     for method in descriptor.methods:
         for service in services:
             behaviour = getattr(service, method.name, None)
             if behaviour is not None and service.descriptor is descriptor:
                 parser = None if parser_of is None else parser_of(method.input_type)
-                found[method.name] = method_handler(method, behaviour, judge, parser)
-    return grpc.method_handlers_generic_handler(descriptor.full_name, found)
+                handlers[method.name] = method_handler(method, behaviour, authoriser, parser)
+    return grpc.method_handlers_generic_handler(descriptor.full_name, handlers)
 
 
 def method_handler(
-    method: MethodDescriptor, behaviour: Callable[..., Any], judge: Judge, parser: RequestParser | None
+    method: MethodDescriptor, behaviour: Callable[..., Any], authoriser: Judge, parser: RequestParser | None
 ) -> Any:
     """Return the gRPC handler of one method."""
     parse = _unchanged if parser is None else parser.parse_each if method.client_streaming else parser.parse
     name = f"{method.containing_service.full_name}/{method.name}"
     is_stream = inspect.isasyncgenfunction(behaviour)
     handle = (_streaming if is_stream else _single)(
-        name, behaviour, judge, parse, takes_one=not method.client_streaming
+        name, behaviour, authoriser, parse, takes_one=not method.client_streaming
     )
     make = {
         (False, False): grpc.unary_unary_rpc_method_handler,
@@ -164,25 +175,25 @@ def _unchanged(request: Any, _context: Context) -> Any:
 def _single(
     name: str,
     behaviour: Callable[..., Awaitable[Any]],
-    judge: Judge,
+    authoriser: Judge,
     parse: Callable[[Any, Context], Any],
     *,
     takes_one: bool,
 ) -> Callable[[Any, Context], Awaitable[Any]]:
-    admit, readmit = judge.admit, judge.readmit
+    admit, readmit = authoriser.admit, authoriser.readmit
 
     async def handle(request: Any, context: Context) -> Any:
         try:
             request = parse(request, context)
-            judged = request if takes_one else None
+            checked_request = request if takes_one else None
             try:
-                application = admit(name, judged, context)
-            except ProvisionalRefusal as refusal:
-                application = await refusal.recheck()
-            answer = await behaviour(request, Call(application, context, judge))
-            readmit(name, judged, application, answer)
-            return answer
-        except Exception as error:  # noqa: BLE001 - told to the client; ours are logged whole
+                application = admit(name, checked_request, context)
+            except ProvisionalRefusal as rejection:
+                application = await rejection.recheck()
+            response = await behaviour(request, Call(application, context, authoriser))
+            readmit(name, checked_request, application, response)
+            return response
+        except Exception as error:  # noqa: BLE001 - sent to the client; bugs are logged
             await _abort(name, error, context)
 
     return handle
@@ -191,7 +202,7 @@ def _single(
 def _streaming(
     name: str,
     behaviour: Callable[..., AsyncIterator[Any]],
-    judge: Judge,
+    authoriser: Judge,
     parse: Callable[[Any, Context], Any],
     *,
     takes_one: bool,
@@ -199,13 +210,13 @@ def _streaming(
     async def handle(request: Any, context: Context) -> AsyncIterator[Any]:
         try:
             request = parse(request, context)
-            judged = request if takes_one else None
+            checked_request = request if takes_one else None
             try:
-                application = judge.admit(name, judged, context)
-            except ProvisionalRefusal as refusal:
-                application = await refusal.recheck()
-            async for message in behaviour(request, Call(application, context, judge)):
-                wait_s = judge.readmit(name, judged, application, message)
+                application = authoriser.admit(name, checked_request, context)
+            except ProvisionalRefusal as rejection:
+                application = await rejection.recheck()
+            async for message in behaviour(request, Call(application, context, authoriser)):
+                wait_s = authoriser.readmit(name, checked_request, application, message)
                 yield message
                 if wait_s:
                     await asyncio.sleep(wait_s)
@@ -216,20 +227,18 @@ def _streaming(
 
 
 async def _abort(name: str, error: Exception, context: Context) -> None:
-    """Ends the call; always raises."""
+    """Abort the call with the status for `error`. Always raises."""
     if isinstance(error, grpc.aio.AbortError):
         raise error
     failure = as_failure(error)
     if failure is None:
-        _log.error("a call failed by a fault of ours", extra={"method": name}, exc_info=error)
-        await context.abort(
-            grpc.StatusCode.INTERNAL, "a fault of the gateway itself: its log has the details"
-        )
+        _log.error("call failed with an internal error", extra={"method": name}, exc_info=error)
+        await context.abort(grpc.StatusCode.INTERNAL, "internal error: see the gateway's log for details")
     await context.abort(failure.code, str(failure), failure.trailers())
 
 
 def as_failure(error: BaseException) -> Failure | None:
-    """What a client is told of an error; None for a fault of ours."""
+    """Return the `Failure` to report to the client for `error`, or None for an internal error."""
     if isinstance(error, Failure):
         return error
     if isinstance(error, NoAnswer):
@@ -239,7 +248,7 @@ def as_failure(error: BaseException) -> Failure | None:
     if isinstance(error, WriteInvalid):
         return Failure(REASON_INVALID, str(error))
     if isinstance(error, SessionEnded):
-        text = "the session has ended: whether this was written before is not known. Open a new one"
+        text = "the session has ended, and it is unknown whether this was already written. Open a new session"
         return Failure(REASON_UNKNOWN, text, field="identity.session")
     if isinstance(error, GatewayError):
         return Failure(REASON_UNAVAILABLE, str(error))

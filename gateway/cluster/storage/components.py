@@ -12,28 +12,30 @@ from gateway.core.components import Component, ComponentKind, ComponentState, co
 from gateway.core.fullness import with_tables
 from gateway.pipeline.views.source import ClusterView
 
-SITE_AWAY_S: Final = 60.0  # a site that is unreachable for a shorter time is only reconnecting
-SITE_STALL_NS: Final = 300 * NS_PER_S  # lines between sites may be slow
-OBJECTS_FULL: Final = "the disk has no more room for objects"
+SITE_AWAY_S: Final = 60.0  # a site that is unreachable for a shorter time counts as reconnecting
+SITE_STALL_NS: Final = 300 * NS_PER_S  # network links between sites may be slow
+OBJECTS_FULL: Final = "no disk space left for objects"
 
 
 def member_away(member: str) -> str:
     """Return the warning about another member's storage platform."""
-    return f"the storage platform of member {member} does not answer: it keeps no objects"
+    return f"the storage platform of member {member} is not responding: it is not storing objects"
 
 
 def chunks_lost(count: int) -> str:
     """Return the warning about chunks that no member has."""
-    return f"{count} chunks of objects are on no member that answers"
+    return f"{count} object chunks are not on any reachable member"
 
 
 def site_away(site: SiteState) -> str:
     """Return the warning about an unreachable site."""
-    return f"the site {site.name} is not reached: {site.trouble}"
+    return f"site {site.name} is unreachable: {site.trouble}"
 
 
 class SiteProgress:
-    """Counts the reports in which data has reached another site, or its backlog is smaller or younger."""
+    """Counts, per site, the reports that show progress: data was delivered, or the backlog is smaller or
+    younger.
+    """
 
     def __init__(self) -> None:
         self._backlogs: dict[str, tuple[int, float, int]] = {}
@@ -53,7 +55,10 @@ class SiteProgress:
 def storage_components(
     state: StorageState, cluster: ClusterView | None, progress: SiteProgress
 ) -> Iterator[Component]:
-    """Yield the components of a storage process. `cluster` is None if this gateway is no member."""
+    """Yield the components of a storage process.
+
+    `cluster` is None if this gateway is not a cluster member.
+    """
     for name, load in state.listeners.items():
         tables = state.tables if name == "grpc" else ()  # shared by all protocols, and reported once
         yield Component(kind=ComponentKind.SERVER, name=f"storage {name}", listener=with_tables(load, tables))

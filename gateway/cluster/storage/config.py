@@ -1,4 +1,4 @@
-"""What users write of `storage`: where programs reach the site's store, and how much of it they may fill."""
+"""The `storage` configuration section: listen addresses, TLS, the storage engine and object storage."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ from gateway.core.errors import Problem
 
 
 class EtcdSection(Model):
-    """The site's etcd, from version 3.4 on."""
+    """The site's etcd cluster, version 3.4 or later."""
 
     addresses: list[Annotated[HostPort, Host(default_port=2379)]] = Field(
         min_length=1,
         max_length=MEMBERS_MAX,
-        description="All its members: where one does not answer, the next one is asked.",
+        description="Addresses of all etcd members. If one does not respond, the next is tried.",
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None, description="CA certificates that verify etcd (PEM). Setting this turns TLS on."
     )
     cert: Annotated[str, FileRef()] | None = Field(
-        None, description="Certificate of this gateway, where etcd wants one (PEM)."
+        None, description="Client certificate of this gateway, if etcd requires one (PEM)."
     )
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="Private key of this certificate (PEM)."
     )
-    username: Text | None = Field(None, description="User, where etcd has users.")
+    username: Text | None = Field(None, description="User name, if etcd uses authentication.")
     password_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="File with the password, or credential:NAME."
     )
@@ -46,13 +46,13 @@ class EtcdSection(Model):
 
 def _credential_problems(section: EtcdSection | NatsSection) -> Iterable[Problem]:
     if (section.cert is None) is not (section.key_file is None):
-        yield Problem((), "cert or key_file alone", "both or none of them")
+        yield Problem((), "only one of cert and key_file", "both or neither")
     if (section.username is None) is not (section.password_file is None):
-        yield Problem((), "username or password_file alone", "both or none of them")
+        yield Problem((), "only one of username and password_file", "both or neither")
     if section.ca is None and section.cert is not None:
-        yield Problem((), "cert without ca", "ca: with it TLS is used")
+        yield Problem((), "cert without ca", "ca, which turns TLS on")
     if section.ca is None and section.username is not None:
-        yield Problem((), "a password without TLS", "ca: with it TLS is used")
+        yield Problem((), "a password without TLS", "ca, which turns TLS on")
 
 
 def _http_url(value: str) -> str:
@@ -64,7 +64,9 @@ class NatsSection(Model):
     """The site's NATS with JetStream."""
 
     addresses: list[Annotated[HostPort, Host(default_port=4222)]] = Field(
-        min_length=1, max_length=5, description="All its servers: 1, 3 or 5. Each keeps everything."
+        min_length=1,
+        max_length=5,
+        description="Addresses of all NATS servers: 1, 3 or 5. Each stores all the data.",
     )
     monitoring: list[Annotated[str, AfterValidator(_http_url), SecretInUrl()]] = Field(
         min_length=1,
@@ -75,12 +77,12 @@ class NatsSection(Model):
         None, description="CA certificates that verify NATS (PEM). Setting this turns TLS on."
     )
     cert: Annotated[str, FileRef()] | None = Field(
-        None, description="Certificate of this gateway, where NATS wants one (PEM)."
+        None, description="Client certificate of this gateway, if NATS requires one (PEM)."
     )
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="Private key of this certificate (PEM)."
     )
-    username: Text | None = Field(None, description="User, where NATS has users.")
+    username: Text | None = Field(None, description="User name, if NATS uses authentication.")
     password_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="File with the password, or credential:NAME."
     )
@@ -89,8 +91,8 @@ class NatsSection(Model):
         if len(self.addresses) % 2 == 0:
             yield Problem(("addresses",), f"{len(self.addresses)} addresses", "1, 3 or 5")
         if len(self.monitoring) != len(self.addresses):
-            found = f"{len(self.monitoring)} for {len(self.addresses)} addresses"
-            yield Problem(("monitoring",), found, "one for each server")
+            actual = f"{len(self.monitoring)} for {len(self.addresses)} addresses"
+            yield Problem(("monitoring",), actual, "one for each server")
         yield from _credential_problems(self)
         if lack := lacking("nats", package="nats-py", extra="nats"):
             yield Problem((), *lack)
@@ -106,45 +108,49 @@ class S3Section(Model):
         description="An existing bucket. Several clusters can share one."
     )
     region: Annotated[str, Field(pattern=r"^[A-Za-z0-9-]{1,64}$")] = Field(
-        "us-east-1", description="The region that is set in the store; `garage` for Garage."
+        "us-east-1", description="The region configured in the store; `garage` for Garage."
     )
     access_key: Annotated[Text, NotSecret("the name of the key in `secret_file`")] = Field(
-        description="Name of the key with which the bucket is read and written."
+        description="Access key ID for reading and writing the bucket."
     )
     secret_file: Annotated[str, FileRef(secret=True)] = Field(
-        description="File with the secret of this key, or credential:NAME."
+        description="File with the secret access key, or credential:NAME."
     )
     ca: Annotated[str, FileRef()] | None = Field(
-        None, description="CA certificates that verify the store (PEM). Default: the machine's."
+        None,
+        description="CA certificates that verify the store (PEM). Default: the system's CA certificates.",
     )
 
 
 class StorageSection(Model):
-    """The storage platform: programs use the cluster's store over gRPC."""
+    """The storage platform, which gives applications access to the cluster's store over gRPC."""
 
     listen: Annotated[HostPort, Host(port_low=0)] = Field(
         "127.0.0.1:7410",
         validate_default=True,
-        description="Address and port for programs: `0.0.0.0:7410` to accept other machines.",
+        description="Address and port for applications. Use `0.0.0.0:7410` to accept connections from other "
+        "machines.",
     )
     http: Annotated[HostPort, Host(port_low=0)] | None = Field(
         None,
-        description="Address and port for HTTP too: tokens by OAuth 2.0, and MessagePack for small devices.",
+        description="Address and port for an additional HTTP listener: OAuth 2.0 tokens, and MessagePack for "
+        "small devices.",
     )
     tls: Literal["auto", "always", "off"] = Field(
         "auto",
-        description="auto: with TLS, unless only this machine can connect. always: with TLS in every case. "
-        "off: without, for a proxy that has a certificate of its own.",
+        description="auto: use TLS unless only this machine can connect. always: always use TLS. off: no "
+        "TLS, for use behind a proxy with its own certificate.",
     )
     names: list[Text] = Field(
         [],
         max_length=50,
-        description="Names under which programs find this machine, for its certificate. The host name and "
-        "the addresses of the machine are always in it.",
+        description="Additional names for this machine's certificate. The host name and the machine's "
+        "addresses are always included.",
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None,
-        description="Your site's certificate (PEM). Default: one that the gateway makes and renews.",
+        description="Your site's certificate (PEM). Default: a certificate that the gateway generates "
+        "and renews.",
     )
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="Private key of this certificate (PEM)."
@@ -153,35 +159,38 @@ class StorageSection(Model):
         None,
         ge=1,
         le=MEMBERS_MAX,
-        description="How many members must have an object on disk before its upload is confirmed. Default: "
-        "2, or 1 in a cluster of one.",
+        description="Number of members that must have an object on disk before its upload is acknowledged. "
+        "Default: 2, or 1 in a single-member cluster.",
     )
 
     copies_min: int | None = Field(
         None,
         ge=1,
         le=MEMBERS_MAX,
-        description="How many copies are enough while other members are away; the missing ones follow later. "
-        "Default: all of them.",
+        description="Number of copies that is enough while other members are unreachable; the missing copies "
+        "are made later. Default: all of them.",
     )
     versions: int = Field(
-        10, ge=0, le=100, description="How many older versions of an object are kept when it is replaced."
+        10,
+        ge=0,
+        le=100,
+        description="Number of older versions of an object that are kept when it is replaced.",
     )
 
     engine: Literal["embedded", "etcd", "nats"] = Field(
         "embedded",
-        description="What keeps the keys. embedded: the gateways themselves, as `cluster` says. etcd, nats: "
-        "the site's own.",
+        description="Where keys are stored. embedded: on the gateways, as configured in `cluster`. etcd, "
+        "nats: in the site's own etcd or NATS.",
     )
-    etcd: EtcdSection | None = Field(None, description="With `engine: etcd`: how to reach etcd.")
-    nats: NatsSection | None = Field(None, description="With `engine: nats`: how to reach NATS.")
+    etcd: EtcdSection | None = Field(None, description="Connection settings for `engine: etcd`.")
+    nats: NatsSection | None = Field(None, description="Connection settings for `engine: nats`.")
 
     objects: Literal["members", "s3"] = Field(
         "members",
-        description="What keeps the content of objects. members: the disks of the gateways. s3: a store of "
-        "the site.",
+        description="Where object content is stored. members: on the gateways' disks. s3: in the site's "
+        "S3 store.",
     )
-    s3: S3Section | None = Field(None, description="With `objects: s3`: how to reach the S3 store.")
+    s3: S3Section | None = Field(None, description="Connection settings for `objects: s3`.")
 
     def problems(self) -> Iterable[Problem]:
         if self.objects == "s3" and self.s3 is None:
@@ -189,7 +198,9 @@ class StorageSection(Model):
         if self.objects != "s3" and self.s3 is not None:
             yield Problem(("s3",), f"s3 with objects: {self.objects}", "objects: s3")
         if self.objects == "s3" and (self.copies is not None or self.copies_min is not None):
-            yield Problem((), "copies with objects: s3", "no copies: the S3 store decides about its own")
+            yield Problem(
+                (), "copies with objects: s3", "no copies: the S3 store handles its own replication"
+            )
         engines: dict[str, EtcdSection | NatsSection | None] = {"etcd": self.etcd, "nats": self.nats}
         for name, section in engines.items():
             if self.engine == name and section is None:
@@ -200,7 +211,7 @@ class StorageSection(Model):
             if section is not None:
                 yield from (Problem((name, *p.path), p.found, p.expected) for p in section.problems())
         if (self.cert is None) is not (self.key_file is None):
-            yield Problem((), "cert or key_file alone", "both or none of them")
+            yield Problem((), "only one of cert and key_file", "both or neither")
         if self.copies_min is not None and self.copies is not None and self.copies_min > self.copies:
             yield Problem(("copies_min",), str(self.copies_min), f"at most copies, which is {self.copies}")
         if lack := lacking("grpc", package="grpcio", extra="storage"):
@@ -211,7 +222,11 @@ def read_storage(reading: Reading) -> StorageSection | None:
     """Return the section with absolute paths."""
     section, cluster, node = reading.model(StorageSection), reading.section(ClusterSection), reading.node
     if not reading.is_written("cluster"):
-        reading.error((), "storage on a gateway that is no member", "`cluster`, which may have one member")
+        reading.error(
+            (),
+            "storage on a gateway that is not a cluster member",
+            "a `cluster` section, which may have a single member",
+        )
     elif cluster is not None and cluster.algorithm == "pbft":
         reading.error((), "storage with pbft", "another algorithm")
     if section is None or not isinstance(node, MappingNode):
@@ -224,7 +239,7 @@ def read_storage(reading: Reading) -> StorageSection | None:
             and copies > len(cluster.members)
         ):
             reading.error(
-                (name,), f"{name}: {copies}", f"at most {len(cluster.members)}, as the cluster has members"
+                (name,), f"{name}: {copies}", f"at most {len(cluster.members)}, the number of cluster members"
             )
     for name, part in (("etcd", section.etcd), ("nats", section.nats), ("s3", section.s3)):
         if part is not None:
@@ -232,7 +247,7 @@ def read_storage(reading: Reading) -> StorageSection | None:
             section = section.model_copy(update={name: checked})
     for address in (section.listen, section.http) if section.tls == "off" else ():
         if address is not None and not is_local(address.host):
-            found = f"the storage platform on {address} without TLS: tokens can be read on the way"
+            actual = f"the storage platform on {address} without TLS: tokens can be intercepted"
             expected = "auto, or 127.0.0.1 behind a proxy with TLS"
-            reading.result.open_doors.append(Problem((reading.key, "tls"), found, expected))
+            reading.result.open_doors.append(Problem((reading.key, "tls"), actual, expected))
     return reading.with_files(section, node)

@@ -1,4 +1,7 @@
-"""The whole store in memory, kept up by one watch: reads, watches, indexes and rights use it."""
+"""An in-memory copy of the whole store, kept current by one watch.
+
+Reads, watches, indexes and permission checks all use it.
+"""
 
 from __future__ import annotations
 
@@ -25,17 +28,17 @@ from gateway.core.fullness import TableLoad
 
 _log = logging.getLogger("gateway.storage")
 
-FIRST: Final = b"\x00"  # no key is below it
+FIRST: Final = b"\x00"  # lowest possible key
 LAST: Final = end_of(b"")
-# Limit (Storage platform): Changes that are kept for watches that fall behind.
+# Limit (Storage platform): Changes retained for watches that fall behind.
 # Beyond: The watch is notified that it missed changes.
-CHANGES_MAX: Final = 20_000  # remembered for those who are behind …
-CHANGES_BYTES_MAX: Final = 32 << 20  # … with keys and values of so many bytes
-HELD_SHARE: Final = 8  # `holds` extend these limits to an eighth of the number of keys
-WORD_S: Final = 2.0  # silence is never longer for who subscribes
-AGAIN_S: Final = 0.5  # until the engine is asked again
-GATHER_S: Final = 0.02  # that changes gather after others, unless somebody waits for them
-# Limit (Storage platform): Watches at one member.
+CHANGES_MAX: Final = 20_000  # changes retained for lagging watches
+CHANGES_BYTES_MAX: Final = 32 << 20  # total size of their keys and values
+HELD_SHARE: Final = 8  # `holds` extend these limits to one eighth of the number of keys
+WORD_S: Final = 2.0  # maximum interval between updates to a subscriber
+AGAIN_S: Final = 0.5  # delay before retrying the engine
+GATHER_S: Final = 0.02  # time to batch changes, unless a caller is waiting for them
+# Limit (Storage platform): Watches per member.
 # Beyond: `RESOURCE_EXHAUSTED`.
 WATCHES_MAX: Final = 2000
 _REVISION: Final = attrgetter("revision")
@@ -43,7 +46,7 @@ _details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 class RangeWaiter(msgspec.Struct, frozen=True, eq=False):
-    """Somebody who wants to know when a key of a range changes."""
+    """A subscriber waiting for a change to any key in a range."""
 
     first: bytes
     end: bytes
@@ -51,9 +54,12 @@ class RangeWaiter(msgspec.Struct, frozen=True, eq=False):
 
 
 class StoreCopy:
-    """`run` it. Once it `is_loaded` it holds what the store held at `revision`.
+    """An in-memory copy of the store.
 
-    While the engine does not answer it goes on as it was: `heard_s` says since when.
+    Call `run`; once `is_loaded`, it holds the store's contents at `revision`.
+
+    While the engine is unresponsive, the copy keeps its last state. `heard_s` is the time of the last
+    contact.
     """
 
     def __init__(self, engine: Engine) -> None:
@@ -62,62 +68,68 @@ class StoreCopy:
         self._updates: list[Update] = []
         self._changes = 0
         self._bytes = 0
-        self._waiting: dict[RangeWaiter, None] = {}  # woken in the order of their coming
-        self._arrivals: list[tuple[int, asyncio.Future[None]]] = []  # who waits for a revision
+        self._waiting: dict[RangeWaiter, None] = {}  # woken in order of arrival
+        self._arrivals: list[tuple[int, asyncio.Future[None]]] = []  # callers waiting for a revision
         self._gathering: asyncio.Future[None] | None = None
-        self._asking: asyncio.Task[int] | None = None  # the engine, up to where all is confirmed
+        self._asking: asyncio.Task[int] | None = None  # request in flight for the newest confirmed revision
         self._asked_next: asyncio.Task[int] | None = None
         self._watches_refused = 0
-        self.loads = 0  # how often it was read whole
-        self.loaded_at = 0  # the revision at which it was last read whole
-        self.replaced_upto = 0  # revisions up to this one may be those of a store that was restored since
-        self.is_stale = False  # whether it must be read again; the store's revisions may then repeat
-        # Readers that would have to read all keys again, with the revision up to which each has read.
+        self.loads = 0  # number of full loads
+        self.loaded_at = 0  # revision of the last full load
+        self.replaced_upto = 0  # revisions up to this one may belong to a store that a restore has replaced
+        self.is_stale = False  # whether it must be reloaded; the store's revisions may then repeat
+        # Readers that would otherwise have to reread all keys, and the revision that each has reached.
         self.holds: Final[dict[object, int]] = {}
         self.revision = 0
-        self.oldest = 0  # the first revision whose changes are remembered
-        self.heard_s = 0.0  # loop time of the last word of the engine
-        self.trouble = "the store has not answered yet"  # why it may be old; empty while it follows
+        self.oldest = 0  # first revision whose changes are retained
+        self.heard_s = 0.0  # loop time of the engine's last response
+        self.trouble = "the store has not responded yet"  # why the copy may be outdated; empty while in sync
 
     def __len__(self) -> int:
         return len(self._items)
 
     @property
     def is_loaded(self) -> bool:
-        """Whether there is something to read."""
+        """Whether the initial load has completed."""
         return self.oldest > 0
 
     def silent_s(self) -> float:
-        """For how long the engine has said nothing: the copy may be so old."""
+        """Return the seconds since the engine last responded, which is how outdated the copy may be."""
         return asyncio.get_running_loop().time() - self.heard_s
 
     # Reading
 
     def get(self, key: bytes) -> Item | None:
-        """What a key holds."""
+        """Return the item stored under `key`, or None."""
         return self._items.get(key)
 
     def details(self, key: bytes, item: Item) -> Details | None:
-        """What else is known of what the key holds; None where it was written in another way."""
-        found = self._items.get(DETAILS + key)
-        return _details(found.value) if found is not None and found.changed == item.changed else None
+        """Return the metadata of `item`, or None if it was not written through the storage platform."""
+        stored = self._items.get(DETAILS + key)
+        return _details(stored.value) if stored is not None and stored.changed == item.changed else None
 
     def range(self, first: bytes, end: bytes = LAST) -> Iterator[tuple[bytes, Item]]:
-        """Keys from `first` up to and without `end`, in order; to be used before the next `await`."""
+        """Iterate in order over the keys from `first` up to but excluding `end`.
+
+        Finish before the next `await`.
+        """
         return self._items.range(first, end) if end else iter(())
 
     def snapshot(self) -> ItemMap:
-        """Return all keys as they are at `revision`, in milliseconds. One other thread may read them."""
+        """Return a snapshot of all keys at `revision`.
+
+        It takes milliseconds, and one other thread may read it.
+        """
         return self._items.copy()
 
     def changes_at(self, revision: int) -> tuple[Change, ...] | None:
-        """What changed at one revision; None where that is forgotten."""
+        """Return the changes made at `revision`, or None if they are no longer retained."""
         at = bisect_left(self._updates, revision, key=_REVISION)
         is_there = at < len(self._updates) and self._updates[at].revision == revision
         return self._updates[at].changes if is_there else None
 
     async def reach(self, revision: int) -> None:
-        """Wait until the copy is there, and as new as that."""
+        """Wait until the copy is loaded and has reached `revision`."""
         while self.revision < revision or not self.is_loaded or (revision and self.is_stale):
             arrival: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._arrivals.append((revision, arrival))
@@ -125,28 +137,28 @@ class StoreCopy:
             await arrival
 
     async def catch_up(self) -> None:
-        """Wait until everything is here that was confirmed before the call.
+        """Wait until the copy has every change that was confirmed before the call.
 
-        Any number may ask at once: they share one question to the engine. Raises as `Engine.confirm`.
+        Concurrent callers share one request to the engine. Raises the same errors as `Engine.confirm`.
         """
         if self._asking is None or self._asking.done():
             self._asking = self._ask(None)
-            found = self._asking
-        else:  # what is under way may have been asked before this call: the next one serves all that come now
+            request = self._asking
+        else:  # the request in flight may predate this call, so share the next one
             if self._asked_next is None:
                 self._asked_next = self._ask(self._asking)
-            found = self._asked_next
-        await self.reach(await asyncio.shield(found))
+            request = self._asked_next
+        await self.reach(await asyncio.shield(request))
 
     def _ask(self, before: asyncio.Task[int] | None) -> asyncio.Task[int]:
-        async def ask() -> int:
+        async def confirm() -> int:
             if before is not None:
                 await asyncio.wait([before])
                 self._asking, self._asked_next = self._asked_next, None
             return await self._engine.confirm()
 
-        task = asyncio.create_task(ask())
-        task.add_done_callback(lambda done: done.cancelled() or done.exception())  # all may have given up
+        task = asyncio.create_task(confirm())
+        task.add_done_callback(lambda done: done.cancelled() or done.exception())  # all callers may be gone
         return task
 
     # Watching
@@ -154,13 +166,14 @@ class StoreCopy:
     async def subscribe(
         self, first: bytes = FIRST, end: bytes = LAST, *, from_revision: int | None = None
     ) -> AsyncGenerator[Update, None]:
-        """What changes of these keys, from a revision on or from now on: as `Engine.watch`.
+        """Yield the changes to a key range, from `from_revision` or from now, as `Engine.watch` does.
 
-        Nothing is kept for who stands still. Raises `Compacted` once what comes next is forgotten: then read
-        anew, which needs no `await` here, and subscribe from `revision + 1`.
+        Nothing is buffered for a stalled subscriber. Raise `Compacted` once the next change is no longer
+        retained. The caller should then reread the keys, which needs no `await`, and subscribe from `revision
+        + 1`.
         """
         after = self.revision if from_revision is None else from_revision - 1
-        is_all, is_word_due = first <= FIRST and end >= LAST, False
+        is_all, is_heartbeat_due = first <= FIRST and end >= LAST, False
         loads = self.loads
         while True:
             if self.loads != loads:
@@ -168,30 +181,33 @@ class StoreCopy:
             update = self._next(after)
             if update is None:
                 after = max(after, self.revision)
-                if is_word_due:
+                if is_heartbeat_due:
                     yield Update(after)
-                is_word_due = not await self._wait(first, end)
+                is_heartbeat_due = not await self._wait(first, end)
                 continue
             after, changes = update.revision, update.changes
             if not is_all:
                 changes = tuple(change for change in changes if first <= change.key < end)
             if changes:
-                is_word_due = False
+                is_heartbeat_due = False
                 yield Update(after, changes)
 
     def _next(self, after: int) -> Update | None:
-        """The first one behind a revision. Raises `Compacted`."""
+        """Return the first update after revision `after`, or None.
+
+        Raise `Compacted` if it is no longer retained.
+        """
         if after + 1 < self.oldest:
             raise Compacted(after + 1, self.oldest)
         at = bisect_right(self._updates, after, key=_REVISION)
         return self._updates[at] if at < len(self._updates) else None
 
     async def _wait(self, first: bytes, end: bytes) -> bool:
-        """For a change of these keys; False where a word is due before."""
+        """Wait for a change in the key range. Return False if a heartbeat is due first."""
         if len(self._waiting) >= WATCHES_MAX:
             self._watches_refused += 1
             raise Failure(
-                REASON_FULL, f"found {WATCHES_MAX} watches at this member, expected fewer: ask another"
+                REASON_FULL, f"found {WATCHES_MAX} watches at this member, expected fewer: use another member"
             )
         waiting = RangeWaiter(first, end, asyncio.get_running_loop().create_future())
         self._waiting[waiting] = None
@@ -203,11 +219,11 @@ class StoreCopy:
 
     @property
     def watches(self) -> int:
-        """How many wait."""
+        """The number of waiting watches."""
         return len(self._waiting)
 
     def watch_load(self) -> TableLoad:
-        """Return how full the table of watches is, for the health model."""
+        """Return the usage of the watch table, for the health model."""
         return TableLoad(
             name="watch table",
             unit="watches",
@@ -216,10 +232,10 @@ class StoreCopy:
             turned_away=self._watches_refused,
         )
 
-    # Following
+    # Synchronisation
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Load the store and apply its changes until cancelled."""
         while True:
             try:
                 if not self.is_loaded or self.is_stale:
@@ -227,18 +243,18 @@ class StoreCopy:
                 await self._follow()
             except Compacted:
                 self.is_stale = True
-                _log.info("the copy of the store is made anew", extra={"revision": self.revision})
+                _log.info("reloading the copy of the store", extra={"revision": self.revision})
                 await self._load_again()
             except GatewayError as error:
                 self._note(str(error))
                 await asyncio.sleep(AGAIN_S)
 
-    def _note(self, trouble: str) -> None:
-        if trouble and trouble != self.trouble:
-            _log.warning("the store does not answer", extra={"reason": trouble})
-        elif self.trouble and not trouble:
+    def _note(self, error: str) -> None:
+        if error and error != self.trouble:
+            _log.warning("the store is not responding", extra={"reason": error})
+        elif self.trouble and not error:
             _log.info("the copy follows the store", extra={"revision": self.revision, "keys": len(self)})
-        self.trouble = trouble
+        self.trouble = error
 
     async def _load_again(self) -> None:
         try:
@@ -248,19 +264,24 @@ class StoreCopy:
             await asyncio.sleep(AGAIN_S)
 
     async def _load(self) -> None:
-        """All keys, page by page, and what changed meanwhile: only then it is what the store held at once."""
+        """Load all keys page by page, then replay the changes made meanwhile to get a consistent state."""
         items = ItemMap()
-        first, begin, upto = FIRST, 0, 0
+        first, first_revision, upto = FIRST, 0, 0
         while True:
             page = await self._engine.look(first, LAST)
-            begin, upto = begin or page.changed, page.changed
+            first_revision, upto = first_revision or page.changed, page.changed
             items.extend(
-                {held.key: Item(held.value, held.created, held.revision, held.lease) for held in page.held}
+                {
+                    stored.key: Item(stored.value, stored.created, stored.revision, stored.lease)
+                    for stored in page.held
+                }
             )
             if page.is_all:
                 break
             first = page.held[-1].key + b"\x00"
-        oldest, history = await replay(self._engine, begin=begin, upto=upto, apply=partial(_apply, items))
+        oldest, history = await replay(
+            self._engine, begin=first_revision, upto=upto, apply=partial(_apply, items)
+        )
         self.heard_s = asyncio.get_running_loop().time()
         self._updates.clear()
         self._changes = self._bytes = 0
@@ -277,7 +298,7 @@ class StoreCopy:
 
     async def _follow(self) -> None:
         if (await self._engine.look(FIRST)).revision < self.revision:
-            raise Compacted(self.revision + 1, 0)  # another store, such as one from a snapshot
+            raise Compacted(self.revision + 1, 0)  # the store was replaced, for example by a restore
         watch = self._engine.watch(FIRST, LAST, from_revision=self.revision + 1, gather=self._gather)
         async with aclosing(watch) as updates:
             async for update in updates:
@@ -287,7 +308,7 @@ class StoreCopy:
                 self._take(update)
 
     async def _gather(self) -> None:
-        """Many writes a second are told in one answer, and wake everybody here once."""
+        """Wait briefly so that frequent writes arrive in one response and wake subscribers once."""
         if self._arrivals:
             return
         loop = asyncio.get_running_loop()
@@ -329,7 +350,7 @@ class StoreCopy:
     def _wake(self, update: Update | None) -> None:
         for waiting in self._waiting:
             if not waiting.woken.done() and (
-                update is None or any(waiting.first <= one.key < waiting.end for one in update.changes)
+                update is None or any(waiting.first <= change.key < waiting.end for change in update.changes)
             ):
                 waiting.woken.set_result(None)
 
@@ -338,7 +359,7 @@ class StoreCopy:
             for revision, arrival in self._arrivals:
                 if revision <= self.revision and not arrival.done():
                     arrival.set_result(None)
-            self._arrivals = [one for one in self._arrivals if not one[1].done()]
+            self._arrivals = [waiter for waiter in self._arrivals if not waiter[1].done()]
 
 
 def _finish(waiting: asyncio.Future[None] | None) -> None:

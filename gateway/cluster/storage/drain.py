@@ -1,4 +1,6 @@
-"""Takes a gateway out of service without a failed call: programs go on at another one."""
+"""Draining: take a gateway out of service without failed calls by redirecting applications to
+other gateways.
+"""
 
 from __future__ import annotations
 
@@ -15,57 +17,60 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 from gateway.cluster.storage.objects.members import MemberRecord
 from gateway.cluster.wire.changes import end_of
 
-MOVE_S: Final = 5.0  # in which programs hear where to go: watches have a word every 2 s
-CALLS_S: Final = 60.0  # that calls under way have to end
-ENDLESS: Final = ("/Watch", "/SubscribeTags")  # they go on elsewhere from where they were
+MOVE_S: Final = 5.0  # time for applications to be redirected; watches get an update every 2 s
+CALLS_S: Final = 60.0  # time allowed for calls in progress to finish
+ENDLESS: Final = ("/Watch", "/SubscribeTags")  # these streams resume at another gateway
 _decode: Final = msgspec.msgpack.Decoder(MemberRecord).decode
 
 
 class Drain:
-    """Whether this gateway serves programs, and who does instead."""
+    """Whether this gateway is being drained, and the addresses of the gateways to use instead."""
 
     def __init__(self) -> None:
         self.is_on = False
         self.elsewhere: Sequence[str] = ()
 
     def begin(self, elsewhere: Sequence[str]) -> None:
-        """Send programs to these addresses."""
+        """Start draining, and redirect applications to the addresses in `elsewhere`."""
         self.is_on, self.elsewhere = True, elsewhere
 
     def end(self) -> None:
-        """Serve again."""
+        """Stop draining and serve applications again."""
         self.is_on = False
 
     def check(self) -> None:
-        """Raises `Failure` where programs are to go elsewhere."""
+        """Raise a `Failure` that redirects the application if this gateway is being drained."""
         if self.is_on:
-            where = ", ".join(self.elsewhere)
-            text = f"this gateway is taken out of service: ask {where or 'another one'}"
-            raise Failure(REASON_UNAVAILABLE, text, field="gateway", found="drained", expected=where)
+            addresses = ", ".join(self.elsewhere)
+            text = f"this gateway is out of service: connect to {addresses or 'another gateway'}"
+            raise Failure(REASON_UNAVAILABLE, text, field="gateway", found="drained", expected=addresses)
 
 
 class DrainingJudge:
-    """As another `Judge`, while nobody drains this gateway."""
+    """A `Judge` wrapper that rejects new calls while this gateway is being drained."""
 
-    def __init__(self, judge: Judge, drain: Drain) -> None:
-        self._judge: Final = judge
+    def __init__(self, authoriser: Judge, drain: Drain) -> None:
+        self._judge: Final = authoriser
         self._drain: Final = drain
-        self.judge: Final = judge.judge
+        self.judge: Final = authoriser.judge
 
     def admit(self, method: str, request: Any, context: Context) -> Any:
         """As `Judge.admit`."""
         self._drain.check()
         return self._judge.admit(method, request, context)
 
-    def readmit(self, method: str, request: Any, application: Any, answer: Any) -> float:
-        """As `Judge.readmit`. What is answered once ends here: it may have changed something."""
+    def readmit(self, method: str, request: Any, application: Any, response: Any) -> float:
+        """As `Judge.readmit`.
+
+        Only endless streams are interrupted; other calls finish, as they may have made changes.
+        """
         if self._drain.is_on and method.endswith(ENDLESS):
             self._drain.check()
-        return self._judge.readmit(method, request, application, answer)
+        return self._judge.readmit(method, request, application, response)
 
 
 def others(copy: StoreCopy, member: int) -> list[str]:
-    """Where programs reach the other gateways of this site."""
-    own = MEMBERS + str(member).encode()
-    found = copy.range(MEMBERS, end_of(MEMBERS))
-    return [_decode(item.value).address for key, item in found if key != own]
+    """Return the application addresses of the other gateways at this site."""
+    own_key = MEMBERS + str(member).encode()
+    records = copy.range(MEMBERS, end_of(MEMBERS))
+    return [_decode(item.value).address for key, item in records if key != own_key]

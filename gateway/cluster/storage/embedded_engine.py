@@ -1,4 +1,4 @@
-"""The cluster's own store, asked through the member in the gateway on this machine."""
+"""The engine for the cluster's embedded store, accessed through the member in the local gateway."""
 
 from __future__ import annotations
 
@@ -29,19 +29,19 @@ from gateway.cluster.wire.files import FileReference
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
-PATIENCE_S: Final = 10.0  # for a change of leader, and some
-GATHER_S: Final = 0.02  # that a write waits at most for those of others
+PATIENCE_S: Final = 10.0  # long enough for a leader change, with a margin
+GATHER_S: Final = 0.02  # maximum time that a write waits to be batched with others
 _NOTHING: Final = Transaction((), ())
-_LEASE_GONE: Final = "there is no lease"  # as `gateway.cluster.store` says it
+_LEASE_GONE: Final = "there is no lease"  # error texts of `gateway.cluster.store`
 _SESSION_GONE: Final = "the session is not known"
 _NEEDS_CHANGED: Final = "a key that this needs has changed"
 
 
 class EmbeddedEngine:
-    """An `Engine`. `close` it at the end."""
+    """An `Engine` for the embedded store. Call `close` when done."""
 
     def __init__(self, socket: Path, *, cluster: str, member: int, clock: Clock) -> None:
-        """`socket`: that of the member for programs on this machine."""
+        """Initialise the engine. `socket` is the member's Unix socket for local programs."""
         self._clock: Final = clock
         self._cluster: Final = cluster
         self._socket: Final = socket
@@ -89,10 +89,16 @@ class EmbeddedEngine:
         self, changes: Sequence[tuple[Operation, WriteIdentity]]
     ) -> list[Outcome | GatewayError]:
         """As `ChangesTogether.change_each`."""
-        found = await self._client.change_each_as(
-            [(operation, one.session, one.serial, one.settled) for operation, one in changes]
+        results = await self._client.change_each_as(
+            [
+                (operation, identity.session, identity.serial, identity.settled)
+                for operation, identity in changes
+            ]
         )
-        return [one if isinstance(one, Outcome | NoAnswer) else refusal_of(str(one)) for one in found]
+        return [
+            result if isinstance(result, Outcome | NoAnswer) else refusal_of(str(result))
+            for result in results
+        ]
 
     async def probe(self) -> None:
         """As `Engine.probe`."""
@@ -117,12 +123,12 @@ class EmbeddedEngine:
         return await self._client.keep_file(reference, offset, data)
 
     async def close(self) -> None:
-        """Its connections."""
+        """Close the connections to the member."""
         await self._client.close()
 
 
 def refusal_of(text: str) -> GatewayError:
-    """What the store means with the error of an outcome."""
+    """Return the exception that corresponds to an error text from the store."""
     if text.startswith(_LEASE_GONE):
         return NoLease(text)
     if text == _NEEDS_CHANGED:

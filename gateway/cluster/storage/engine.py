@@ -1,4 +1,4 @@
-"""What keeps the keys: the cluster's own store, or another one behind the same interface."""
+"""The interface of a key-value storage engine: the cluster's embedded store or an external one."""
 
 from __future__ import annotations
 
@@ -19,82 +19,88 @@ __all__ = ["Compacted", "Engine", "Found", "Gather", "NoAnswer", "SessionEnded",
 
 
 class WriteIdentity(msgspec.Struct, frozen=True):
-    """By which a repeated write is told from a new one."""
+    """The identity of a write, which distinguishes a retry from a new write."""
 
     session: int  # from `Engine.open_session`
     serial: int  # counts up from 1
-    settled: int = 0  # answers up to this one have arrived
+    settled: int = 0  # responses up to this serial have been received
 
 
 class SessionEnded(GatewayError):
-    """What the session of a write has done before is not remembered: nobody can say whether this is new."""
+    """The write's session is no longer known, so it is impossible to tell whether the write is a retry."""
 
 
 class NoLease(GatewayError):
-    """The lease of a write is over."""
+    """The lease of a write has expired or does not exist."""
 
 
 class NeedsChanged(GatewayError):
-    """What one way of a transaction needs does not hold: nothing was done."""
+    """A precondition of the selected transaction branch no longer holds. Nothing was changed."""
 
 
 class Engine(Protocol):
-    """Keys in order. Each change raises the revision of the store by one.
+    """An ordered key-value store. Each change increments the store's revision.
 
-    Raises `NoAnswer` where nobody knows whether something happened, and `GatewayError` where it was refused.
+    Methods raise `NoAnswer` if the outcome is unknown, and `GatewayError` if the request was rejected.
     """
 
     async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
-        """What is there now, with everything that was confirmed before. Without `end`: `first` alone."""
+        """Read a key range, including all previously confirmed changes.
+
+        Without `end`, read only the key `first`.
+        """
         ...
 
     async def confirm(self) -> int:
-        """The newest revision of a change that was confirmed before the call: `watch` tells up to there."""
+        """Return the newest revision of a change confirmed before the call.
+
+        `watch` delivers up to that revision.
+        """
         ...
 
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
-        """Carry it out once, however often it comes with the same identity.
+        """Execute `operation` exactly once, however often it is retried with the same identity.
 
-        Raises `SessionEnded`, `NoLease` and `NeedsChanged` too.
+        Also raises `SessionEnded`, `NoLease` and `NeedsChanged`.
         """
         ...
 
     async def probe(self) -> None:
-        """Write without changing anything: raises where a real write would fail now."""
+        """Perform a write that changes nothing. Raise an error if a real write would currently fail."""
         ...
 
     async def open_session(self) -> int:
-        """For writes that can be repeated."""
+        """Open a session for idempotent writes and return its ID."""
         ...
 
     def watch(
         self, first: bytes, end: bytes, *, from_revision: int, gather: Gather | None = None
     ) -> AsyncGenerator[Update, None]:
-        """Changes in order, each revision once and whole; an update without any at least every 2 s.
+        """Yield changes in order, each revision once and complete, with an empty update at least every 2 s.
 
-        `gather`: awaited before more is asked for, so that what changes meanwhile comes at once. An engine to
-        which changes come unasked has no use for it.
+        `gather` is awaited before more changes are requested, so that they arrive in batches. An engine whose
+        changes are pushed to it ignores `gather`.
 
-        Raises `Compacted` where what comes next is no longer kept.
+        Raise `Compacted` if the next change is no longer retained.
         """
         ...
 
 
 @runtime_checkable
 class ChangesTogether(Protocol):
-    """An engine that carries out many changes with less work than one after the other."""
+    """An engine that executes a batch of changes more efficiently than one at a time."""
 
     async def change_each(
         self, changes: Sequence[tuple[Operation, WriteIdentity]]
     ) -> Sequence[Outcome | BaseException]:
-        """As `Engine.change` for each: its outcome, or what that would have raised."""
+        """Execute each change as `Engine.change` does, and return the outcome or exception of each."""
         ...
 
 
 async def change_each(
     engine: Engine, changes: Sequence[tuple[Operation, WriteIdentity]]
 ) -> Sequence[Outcome | BaseException]:
-    """As `ChangesTogether.change_each`, with any engine."""
+    """As `ChangesTogether.change_each`, for any engine."""
     if implements(engine, ChangesTogether):
         return await engine.change_each(changes)
     return await asyncio.gather(*[engine.change(*change) for change in changes], return_exceptions=True)

@@ -1,7 +1,7 @@
-"""How keys with labels, and objects, lie in the store.
+"""The layout of labelled entries and objects in the store.
 
-A value is under its own key, as `gateway cluster put` writes it. What else is known of it is under a key of
-our own, written in the same transaction: it holds only while both have the same revision.
+A value is stored under its own key, as `gateway cluster put` writes it. Its metadata is stored under an
+internal key in the same transaction, and is valid only while both keys have the same revision.
 """
 
 from __future__ import annotations
@@ -11,23 +11,23 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-OWN: Final = b"\x00"  # begins the keys that no application reads or writes
-DETAILS: Final = OWN + b"details/"  # and the key that they are about
+OWN: Final = b"\x00"  # prefix of internal keys, which applications cannot read or write
+DETAILS: Final = OWN + b"details/"  # followed by the key that the metadata describes
 VERSIONS: Final = OWN + b"versions/"  # older versions of objects, see `version_key`
-LOCKS: Final = OWN + b"locks/"  # and a key that nobody may replace before the time in ms that this holds
-APPLICATIONS: Final = OWN + b"applications/"  # who may what
-KEYS: Final = OWN + b"keys/"  # by which tokens and receipts are signed
-LEASES: Final = OWN + b"leases/"  # whose each one is
-MEMBERS: Final = OWN + b"members/"  # where each member's process is reached
+LOCKS: Final = OWN + b"locks/"  # followed by a locked key; the value is the lock's expiry in ms
+APPLICATIONS: Final = OWN + b"applications/"  # applications and their permissions
+KEYS: Final = OWN + b"keys/"  # signing keys for tokens and receipts
+LEASES: Final = OWN + b"leases/"  # the owner of each lease
+MEMBERS: Final = OWN + b"members/"  # the address of each member's storage process
 
-# Limit (Storage platform): One value.
-# Beyond: The request is refused as `Invalid`. Store it as an object.
-VALUE_BYTES_MAX: Final = 256 << 10  # above that it is an object
+# Limit (Storage platform): Size of one value.
+# Beyond: The request is rejected as `Invalid`. Store it as an object.
+VALUE_BYTES_MAX: Final = 256 << 10  # larger data must be stored as an object
 CHUNK_BYTES: Final = 1 << 20
 
 
 class Time(msgspec.Struct, frozen=True, array_like=True, tag="t"):
-    """A moment as a label says it."""
+    """A timestamp as a label value."""
 
     ns: int  # since 1970
 
@@ -36,57 +36,63 @@ LabelValue: TypeAlias = str | int | float | bool | Time
 
 
 class Manifest(msgspec.Struct, frozen=True, array_like=True):
-    """What an object consists of."""
+    """The size, digest and chunk list of an object."""
 
     size: int
     sha256: bytes
-    chunks: bytes  # SHA-256 of each, one behind the other; all have CHUNK_BYTES, the last one may have less
+    chunks: bytes  # concatenated SHA-256 digests; every chunk but the last has CHUNK_BYTES
 
 
 class Details(msgspec.Struct, frozen=True, omit_defaults=True, rename=None):
-    """Everything about a key but its value."""
+    """The metadata of an entry: everything except its value."""
 
     content_type: str = ""
     labels: dict[str, LabelValue] = {}
     written_ms: int = 0
-    application: str = ""  # who wrote it
-    manifest: Manifest | None = None  # of an object
+    application: str = ""  # the application that wrote it
+    manifest: Manifest | None = None  # set for objects
     delete_at_ms: int = 0
     locked_until_ms: int = 0
 
 
 class Version(msgspec.Struct, frozen=True, array_like=True):
-    """What is kept of an object that was replaced."""
+    """The record of an older version of a replaced object."""
 
-    created: int  # revision at which the key came into being
+    created: int  # revision at which the key was created
     details: Details
 
 
 def version_key(key: bytes, revision: int) -> bytes:
-    """Where an older version lies: those of one key side by side, in the order of their revisions."""
+    """Return the store key of an older version.
+
+    The versions of one key are adjacent and sorted by revision.
+    """
     return versions_prefix(key) + revision.to_bytes(8, "big")
 
 
 def versions_prefix(key: bytes) -> bytes:
-    """With which the keys of all older versions begin."""
+    """Return the common prefix of the store keys of all older versions of `key`."""
     return VERSIONS + len(key).to_bytes(2, "big") + key
 
 
 def split_version_key(key: bytes) -> tuple[bytes, int]:
-    """The other way: key and revision."""
+    """Return the key and revision in a version key. The inverse of `version_key`."""
     return key[len(VERSIONS) + 2 : -8], int.from_bytes(key[-8:], "big")
 
 
 def object_line(manifest: Manifest, content_type: str) -> bytes:
-    """What the key of an object holds, for people who read it without this interface."""
+    """Return the human-readable value stored under an object's key, for clients that bypass the storage
+    platform.
+    """
     kind = content_type or "application/octet-stream"
     return f"object of {manifest.size} bytes, sha256 {manifest.sha256.hex()}, {kind}".encode()
 
 
 def quota_bytes(key: bytes, size: int, labels: Mapping[str, object]) -> int:
-    """Return what an entry counts against a quota: its key, `size` bytes of content, and its labels.
+    """Return the bytes that an entry counts against a quota: its key, `size` bytes of content, and its
+    labels.
 
-    A label counts as its name plus its text, or plus 8 bytes if it is not a text.
+    A label counts as its name plus its text, or plus 8 bytes if its value is not text.
     """
     size += len(key)
     for name, value in labels.items():

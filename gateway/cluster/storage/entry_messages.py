@@ -1,4 +1,4 @@
-"""Entries between the store and the messages of the schema, with everything checked that programs send."""
+"""Conversion of entries between the store and the protobuf messages, with validation of client input."""
 
 from __future__ import annotations
 
@@ -22,38 +22,40 @@ from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.files import FileReference
 from gateway.core.clock import NS_PER_S
 
-FIRST_KEY: Final = b"\x01"  # of those that programs may name
-LABEL_TIME_NS_MIN: Final = -(1 << 63)  # both are the range of a MessagePack integer
-# Limit (Storage platform): Time in a label.
-# Beyond: The write is refused as `Invalid`.
-# Value: 1677-09-22 to 2554-07-21
+FIRST_KEY: Final = b"\x01"  # lowest key that applications may use
+LABEL_TIME_NS_MIN: Final = -(1 << 63)  # MIN and MAX are the range of a MessagePack integer
+# Limit (Storage platform): Timestamp in a label.
+# Beyond: The write is rejected as `Invalid`.
 LABEL_TIME_NS_MAX: Final = (1 << 64) - 1
 
 
 def key_of(text: str, field: str) -> bytes:
-    """A key as the store has it. Raises `Failure`."""
+    """Validate and encode a key. Raise `Failure` if it is invalid."""
     key = text.encode()
     if not 0 < len(key) <= KEY_BYTES_MAX:
         raise invalid(field, f"{len(key)} bytes", f"a key of 1 to {KEY_BYTES_MAX} bytes")
     if key.startswith(OWN):
-        raise invalid(field, text, "a key that does not begin with a zero character")
+        raise invalid(field, text, "a key that does not start with a NUL character")
     return key
 
 
-def range_of(wanted: storage_service_pb2.KeyRange, field: str) -> tuple[bytes, bytes]:
-    """(first, end) of a range; without one all keys. Raises `Failure`."""
-    if wanted.WhichOneof("range") == "bounds":
-        first, end = wanted.bounds.first.encode(), wanted.bounds.end.encode()
+def range_of(key_range: storage_service_pb2.KeyRange, field: str) -> tuple[bytes, bytes]:
+    """Return the (first, end) bounds of a key range; an empty range means all keys.
+
+    Raise `Failure` if invalid.
+    """
+    if key_range.WhichOneof("range") == "bounds":
+        first, end = key_range.bounds.first.encode(), key_range.bounds.end.encode()
         if end and end <= first:
-            raise invalid(f"{field}.bounds.end", wanted.bounds.end, "a key behind `first`")
+            raise invalid(f"{field}.bounds.end", key_range.bounds.end, "a key after `first`")
     else:
-        first = wanted.prefix.encode()
+        first = key_range.prefix.encode()
         end = end_of(first) if first else LAST
     return max(first, FIRST_KEY), end or LAST
 
 
 def name_of(key: bytes) -> str | None:
-    """A key as programs see it; None for bytes that are no text, which cannot be told in this schema."""
+    """Decode a key for applications. Return None if it is not UTF-8, which the schema cannot represent."""
     try:
         return key.decode()
     except UnicodeDecodeError:
@@ -61,7 +63,7 @@ def name_of(key: bytes) -> str | None:
 
 
 def entry_of(name: str, item: Item, details: Details | None, *, keys_only: bool = False) -> entry_pb2.Entry:
-    """All that is known of a key."""
+    """Return the `Entry` message for a key."""
     entry = entry_pb2.Entry()
     fill(entry, name, item, details, keys_only=keys_only)
     return entry
@@ -70,7 +72,7 @@ def entry_of(name: str, item: Item, details: Details | None, *, keys_only: bool 
 def fill(
     entry: entry_pb2.Entry, name: str, item: Item, details: Details | None, *, keys_only: bool = False
 ) -> None:
-    """As `entry_of`, in a new entry of a response: that takes half the time."""
+    """As `entry_of`, but fill a new entry of a response in place, which takes half the time."""
     address = entry.address
     address.key, address.revision = name, item.changed
     entry.created_revision = item.created or item.changed
@@ -96,7 +98,7 @@ def fill(
 
 
 def _fill_plain(entry: entry_pb2.Entry, value: bytes) -> None:
-    """What was written in another way: a value, or the line of a file."""
+    """Fill in an entry that has no metadata: a plain value or a file reference."""
     file = FileReference.of(value) if value.startswith(b"file of ") else None
     if file is None:
         entry.value = value
@@ -118,26 +120,26 @@ def _set(message: entry_pb2.LabelValue, value: LabelValue) -> None:
         message.time.FromNanoseconds(value.ns)
 
 
-def labels_of(given: Mapping[str, entry_pb2.LabelValue], field: str) -> dict[str, LabelValue]:
-    """As the store keeps them. Raises `Failure`."""
-    if len(given) > LABELS_MAX:
-        raise invalid(field, f"{len(given)} labels", f"at most {LABELS_MAX}")
-    found: dict[str, LabelValue] = {}
-    for name, value in sorted(given.items()):
-        place = f"{field}[{name[:LABEL_NAME_BYTES_MAX]}]"
+def labels_of(labels: Mapping[str, entry_pb2.LabelValue], field: str) -> dict[str, LabelValue]:
+    """Validate labels and convert them to their stored form. Raise `Failure` if they are invalid."""
+    if len(labels) > LABELS_MAX:
+        raise invalid(field, f"{len(labels)} labels", f"at most {LABELS_MAX}")
+    converted: dict[str, LabelValue] = {}
+    for name, value in sorted(labels.items()):
+        field_path = f"{field}[{name[:LABEL_NAME_BYTES_MAX]}]"
         if not 0 < len(name.encode()) <= LABEL_NAME_BYTES_MAX or name.startswith("@"):
-            expected = f"a name of 1 to {LABEL_NAME_BYTES_MAX} bytes that does not begin with @"
-            raise invalid(place, name, expected)
+            expected = f"a name of 1 to {LABEL_NAME_BYTES_MAX} bytes that does not start with @"
+            raise invalid(field_path, name, expected)
         kind = value.WhichOneof("kind")
         if kind is None:
-            raise invalid(place, "nothing", "a value")
+            raise invalid(field_path, "nothing", "a value")
         if kind == "time":
-            found[name] = _time_of(value, place)
+            converted[name] = _time_of(value, field_path)
             continue
         if kind == "text" and len(value.text.encode()) > LABEL_TEXT_BYTES_MAX:
-            raise invalid(place, f"{len(value.text.encode())} bytes", f"at most {LABEL_TEXT_BYTES_MAX}")
-        found[name] = getattr(value, kind)
-    return found
+            raise invalid(field_path, f"{len(value.text.encode())} bytes", f"at most {LABEL_TEXT_BYTES_MAX}")
+        converted[name] = getattr(value, kind)
+    return converted
 
 
 def _time_of(value: entry_pb2.LabelValue, field: str) -> Time:
@@ -150,14 +152,14 @@ def _time_of(value: entry_pb2.LabelValue, field: str) -> Time:
 
 
 def content_type_of(text: str, field: str) -> str:
-    """Raises `Failure`."""
+    """Validate and return a content type. Raise `Failure` if it is invalid."""
     if len(text.encode()) > CONTENT_TYPE_BYTES_MAX or not text.isprintable():
         raise invalid(field, text, f"a type such as image/png, of at most {CONTENT_TYPE_BYTES_MAX} bytes")
     return text
 
 
-def page_size_of(wanted: int) -> int:
-    """The entries of one page: the default for 0. Refuses a size beyond the limit."""
-    if not 0 <= wanted <= PAGE_MAX:
-        raise invalid("page_size", wanted, f"1 to {PAGE_MAX}")
-    return wanted or PAGE_DEFAULT
+def page_size_of(requested: int) -> int:
+    """Return the page size, or the default for 0. Raise `Failure` if it exceeds the limit."""
+    if not 0 <= requested <= PAGE_MAX:
+        raise invalid("page_size", requested, f"1 to {PAGE_MAX}")
+    return requested or PAGE_DEFAULT

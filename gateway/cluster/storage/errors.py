@@ -1,4 +1,4 @@
-"""Why a call fails: a gRPC code, a text for people, and a `Fault` for programs."""
+"""Errors of storage calls: a gRPC status code, a human-readable message and a machine-readable `Fault`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from gateway.cluster.storage.generated.error_pb2 import (
 from gateway.core.errors import GatewayError
 
 DETAILS_TRAILER: Final = "grpc-status-details-bin"
-TEXT_MAX: Final = 200  # of what was found: an answer is no place for somebody's megabyte
+TEXT_MAX: Final = 200  # maximum length of a client's value quoted in an error
 _CODES: Final[Mapping[Reason, grpc.StatusCode]] = MappingProxyType(
     {
         REASON_INVALID: grpc.StatusCode.INVALID_ARGUMENT,
@@ -41,7 +41,7 @@ _CODES: Final[Mapping[Reason, grpc.StatusCode]] = MappingProxyType(
 
 
 class Failure(GatewayError):
-    """Ends a call. Raised by services, `Judge`s and engines."""
+    """An error that ends a call. Raised by services, `Judge`s and engines."""
 
     def __init__(
         self,
@@ -54,50 +54,50 @@ class Failure(GatewayError):
         oldest_revision: int = 0,
         code: grpc.StatusCode | None = None,
     ) -> None:
-        """`text`: for people; by default it is made of `field`, `found` and `expected`.
+        """Create the error. The message `text` defaults to one built from `field`, `found` and `expected`.
 
-        `field`: as `entries[3].address.key`. `code`: another one than the reason's.
+        `field` is a path such as `entries[3].address.key`. `code` overrides the reason's default status code.
         """
-        shown = _shown(found)
-        super().__init__(text or f"{field}: found {shown}, expected {expected}")
+        formatted = _shown(found)
+        super().__init__(text or f"{field}: found {formatted}, expected {expected}")
         self.reason: Final = reason
         self.code: Final = code or _CODES[reason]
         self.field: Final = field
-        self.found: Final = shown
+        self.found: Final = formatted
         self.expected: Final = expected
         self.oldest_revision: Final = oldest_revision
 
     def trailers(self) -> tuple[tuple[str, bytes], ...]:
-        """What a program reads: the bytes of google.rpc.Status."""
+        """Return the trailing metadata for the client: a serialised google.rpc.Status."""
         return ((DETAILS_TRAILER, self.status().SerializeToString()),)
 
     def status(self) -> ErrorStatus:
-        """All of it as a message."""
-        fault = Fault(reason=self.reason)
+        """Return the error as an `ErrorStatus` message."""
+        error_detail = Fault(reason=self.reason)
         for name in ("field", "found", "expected", "oldest_revision"):
             if value := getattr(self, name):
-                setattr(fault, name, value)
+                setattr(error_detail, name, value)
         packed = Packed()
-        packed.Pack(fault)
+        packed.Pack(error_detail)
         return ErrorStatus(code=self.code.value[0], message=str(self), details=[packed])
 
 
-def invalid(field: str, found: object, expected: str) -> Failure:
-    """Something in the request cannot be."""
-    return Failure(REASON_INVALID, field=field, found=found, expected=expected)
+def invalid(field: str, value: object, expected: str) -> Failure:
+    """Return the `Failure` for an invalid field in a request."""
+    return Failure(REASON_INVALID, field=field, found=value, expected=expected)
 
 
 def fault_of(trailers: object) -> Fault | None:
-    """What a failed call says of itself, from its trailing metadata; None where it says nothing."""
-    for name, value in trailers or ():  # type: ignore[attr-defined]  # pairs, of whichever client
+    """Return the `Fault` in a failed call's trailing metadata, or None if there is none."""
+    for name, value in trailers or ():  # type: ignore[attr-defined]  # pairs, from any client
         if name == DETAILS_TRAILER:
             for detail in ErrorStatus.FromString(value).details:
-                fault = Fault()
-                if detail.Unpack(fault):
-                    return fault
+                error_detail = Fault()
+                if detail.Unpack(error_detail):
+                    return error_detail
     return None
 
 
-def _shown(found: object) -> str:
-    text = found if isinstance(found, str) else repr(found)
+def _shown(value: object) -> str:
+    text = value if isinstance(value, str) else repr(value)
     return text if len(text) <= TEXT_MAX else f"{text[: TEXT_MAX - 1]}…"

@@ -1,4 +1,4 @@
-"""`GatewayService` of the schema: tags, history and commands of the gateway on this machine."""
+"""The gRPC `GatewayService`: tags, history and commands of the local gateway."""
 
 from __future__ import annotations
 
@@ -30,16 +30,19 @@ from gateway.pipeline.translate.match import Match
 
 PATTERNS_MAX: Final = 100
 HISTORY_TAGS_MAX: Final = 100
-HISTORY_ROWS: Final = 2000  # in one message
-READINGS: Final = 5000  # in one message
-WITHIN_S: Final = 10.0  # for a command, where nothing else is said
-ASK_AGAIN_S: Final = 0.5  # what became of a command that takes long
+HISTORY_ROWS: Final = 2000  # per message
+READINGS: Final = 5000  # per message
+WITHIN_S: Final = 10.0  # default command timeout
+ASK_AGAIN_S: Final = 0.5  # polling interval for the result of a slow command
 _OF_SPAN: Final = frozenset({"mean", "min", "max", "first", "last", "count"})  # others are computed on demand
-_END: Final = b"\xff" * 600  # behind every name of a tag
+_END: Final = b"\xff" * 600  # sorts after every tag name
 
 
 class GatewayService:
-    """Rights of the application were judged before; the gateway's gatekeeper judges each command too."""
+    """Implements the gRPC `GatewayService`.
+
+    The application's permissions are checked beforehand. The gateway's gatekeeper also checks each command.
+    """
 
     descriptor: Final = messages.DESCRIPTOR.services_by_name["GatewayService"]
 
@@ -49,14 +52,14 @@ class GatewayService:
     # Tags
 
     async def ListTags(self, request: messages.ListTagsRequest, call: Call) -> messages.ListTagsResponse:  # noqa: N802
-        """As in the schema."""
-        wanted = _wanted(request.match, call)
+        """Return one page of the matching tags that the application may read."""
+        is_selected = _wanted(request.match, call)
         if not 0 <= request.page_size <= PAGE_MAX:
             raise invalid("page_size", request.page_size, f"1 to {PAGE_MAX}")
         first = next_key(request.page_token, b"", _END) if request.page_token else b""
         image = await self._feed.newest()
-        rows = sorted((row.name.encode(), row) for row in map(image.row, image.match(wanted)))
-        rows = [one for one in rows if one[0] >= first]
+        rows = sorted((row.name.encode(), row) for row in map(image.row, image.match(is_selected)))
+        rows = [pair for pair in rows if pair[0] >= first]
         size = request.page_size or PAGE_DEFAULT
         response = messages.ListTagsResponse(tags=[_description(row) for _, row in rows[:size]])
         if len(rows) > size:
@@ -64,18 +67,18 @@ class GatewayService:
         return response
 
     async def ReadTags(self, request: messages.ReadTagsRequest, _call: Call) -> messages.ReadTagsResponse:  # noqa: N802
-        """As in the schema."""
+        """Return the current readings of the requested tags."""
         if len(request.tags) > READS_MAX:
             raise invalid("tags", len(request.tags), f"at most {READS_MAX} in one call")
         image = await self._feed.newest()
-        found = [_known(image, tag, f"tags[{number}]") for number, tag in enumerate(request.tags)]
-        return messages.ReadTagsResponse(readings=map(_reading, found))
+        rows = [_known(image, tag, f"tags[{number}]") for number, tag in enumerate(request.tags)]
+        return messages.ReadTagsResponse(readings=map(_reading, rows))
 
     async def SubscribeTags(  # noqa: N802
         self, request: messages.SubscribeTagsRequest, call: Call
     ) -> AsyncIterator[messages.SubscribeTagsResponse]:
-        """As in the schema."""
-        wanted, feed, may_read = _wanted(request.match, call), self._feed, call.application.may_read_tag
+        """Stream the current readings of the matching tags, and then their changes."""
+        is_selected, feed, may_read = _wanted(request.match, call), self._feed, call.application.may_read_tag
         await feed.newest()
         catalogue, change = None, 0
         numbers = frozenset[int]()
@@ -83,7 +86,7 @@ class GatewayService:
             while True:
                 image = feed.image
                 if image.catalogue is not catalogue:
-                    catalogue, change, numbers = image.catalogue, 0, frozenset(image.match(wanted))
+                    catalogue, change, numbers = image.catalogue, 0, frozenset(image.match(is_selected))
                 if not image.is_live:
                     yield messages.SubscribeTagsResponse(is_live=False)
                 elif change == 0:
@@ -93,7 +96,7 @@ class GatewayService:
                 else:
                     rows = [image.row(number) for number in image.changed_since(change) if number in numbers]
                     change = image.change
-                    still = [row for row in rows if may_read(row.name)]  # rights may be others by now
+                    still = [row for row in rows if may_read(row.name)]  # permissions may have changed
                     for readings in _cut([_reading(row) for row in still]):
                         yield messages.SubscribeTagsResponse(readings=readings, is_live=True)
                 await feed.wait()
@@ -103,16 +106,16 @@ class GatewayService:
     async def ReadHistory(  # noqa: N802
         self, request: messages.ReadHistoryRequest, call: Call
     ) -> AsyncIterator[messages.ReadHistoryResponse]:
-        """As in the schema."""
+        """Stream the historical readings of the requested tags, optionally aggregated."""
         if not 0 < len(request.tags) <= HISTORY_TAGS_MAX:
             raise invalid("tags", f"{len(request.tags)} tags", f"1 to {HISTORY_TAGS_MAX}")
         image = await self._feed.newest()
-        for number, tag in enumerate(request.tags):  # a pattern would show tags that nobody judged
+        for number, tag in enumerate(request.tags):  # a pattern would expose tags that were not authorised
             _known(image, tag, f"tags[{number}]")
         fields = [*(("tag", tag) for tag in request.tags), ("limit", str(HISTORY_ROWS))]
-        for name, place in (("from", getattr(request, "from")), ("to", request.to)):
+        for name, timestamp in (("from", getattr(request, "from")), ("to", request.to)):
             if request.HasField(name):
-                fields.append((name, place.ToJsonString()))
+                fields.append((name, timestamp.ToJsonString()))
         aggregate = ""
         if request.HasField("every"):
             aggregate = request.aggregate or "mean"
@@ -120,12 +123,12 @@ class GatewayService:
             if aggregate not in _OF_SPAN:
                 fields.append(("with", aggregate))
         elif request.HasField("aggregate"):
-            raise invalid("every", "nothing", "a duration, as there is an aggregate")
+            raise invalid("every", "nothing", "a duration, because an aggregate is given")
         page: dict[str, Any] = {}
         while True:
             more = [(name, page[name]) for name in ("from", "to", "after")] if page else []
-            kept = [one for one in fields if not more or one[0] not in {"from", "to"}]
-            reply = await self._ask(call, "GET", "/history/rows", query=urlencode([*kept, *more]))
+            base_fields = [pair for pair in fields if not more or pair[0] not in {"from", "to"}]
+            reply = await self._ask(call, "GET", "/history/rows", query=urlencode([*base_fields, *more]))
             if reply.code != 200:
                 raise _refusal(reply)
             page = msgspec.json.decode(reply.body)
@@ -138,7 +141,7 @@ class GatewayService:
     # Commands
 
     async def Command(self, request: messages.CommandRequest, call: Call) -> messages.CommandResponse:  # noqa: N802
-        """As in the schema."""
+        """Send a command to a tag and wait for its outcome."""
         device, slash, tag = request.tag.partition("/")
         if not slash:
             raise invalid("tag", request.tag, "DEVICE/TAG")
@@ -153,14 +156,14 @@ class GatewayService:
         path = f"/commands/{quote(device, safe='')}/{quote(tag, safe='')}"
         reply = await self._ask(call, "POST", path, body=msgspec.json.encode(command), is_change=True)
         while True:
-            found = msgspec.json.decode(reply.body) if reply.body else {}
-            outcome = found.get("outcome")
+            body = msgspec.json.decode(reply.body) if reply.body else {}
+            outcome = body.get("outcome")
             if outcome is None:
                 raise _refusal(reply)
             if outcome != "accepted":
-                return messages.CommandResponse(id=found.get("id", ""), state=outcome, reason=found["reason"])
+                return messages.CommandResponse(id=body.get("id", ""), state=outcome, reason=body["reason"])
             await asyncio.sleep(ASK_AGAIN_S)
-            reply = await self._ask(call, "GET", f"/commands/{quote(found['id'], safe='')}", is_change=True)
+            reply = await self._ask(call, "GET", f"/commands/{quote(body['id'], safe='')}", is_change=True)
 
     async def _ask(
         self,
@@ -172,10 +175,13 @@ class GatewayService:
         body: bytes = b"",
         is_change: bool = False,
     ) -> Reply:
-        """The gateway's answer. `is_change`: without one, nobody knows whether something happened."""
+        """Send a request to the gateway and return its response.
+
+        `is_change` means that the outcome is unknown if no response arrives.
+        """
         link = self._feed.link
         if not link.is_up:
-            raise Failure(REASON_UNAVAILABLE, f"the gateway does not answer: {link.reason}")
+            raise Failure(REASON_UNAVAILABLE, f"the gateway is not responding: {link.reason}")
         try:
             return await link.ask(
                 method,
@@ -190,7 +196,10 @@ class GatewayService:
 
 
 def _wanted(patterns: Iterable[str], call: Call) -> Callable[[str], bool]:
-    """Which tags are meant, of those that the application may read. Raises `Failure`."""
+    """Return a filter for the tags that match `patterns` and that the application may read.
+
+    Raise `Failure`.
+    """
     patterns, may_read = tuple(patterns), call.application.may_read_tag
     if len(patterns) > PATTERNS_MAX:
         raise invalid("match", f"{len(patterns)} patterns", f"at most {PATTERNS_MAX}")
@@ -199,64 +208,69 @@ def _wanted(patterns: Iterable[str], call: Call) -> Callable[[str], bool]:
     except RuleError as error:
         raise Failure(REASON_INVALID, f"match: {error}", field="match") from None
 
-    def is_wanted(name: str) -> bool:
+    def is_selected(name: str) -> bool:
         device, _, tag = name.partition("/")
         return match.covers(device, tag) and may_read(name)
 
-    return is_wanted
+    return is_selected
 
 
 def _known(image: TagImage, tag: str, field: str) -> Row:
     row = image.find(tag)
     if row is None:
-        raise Failure(REASON_NOT_FOUND, f"{field}: there is no tag {tag[:200]}", field=field, found=tag)
+        raise Failure(REASON_NOT_FOUND, f"{field}: tag {tag[:200]} not found", field=field, found=tag)
     return row
 
 
 def _description(row: Row) -> messages.TagDescription:
     tag = row.tag
-    found = messages.TagDescription(tag=row.name, type=tag.type, is_writable=tag.writable)
+    description = messages.TagDescription(tag=row.name, type=tag.type, is_writable=tag.writable)
     if tag.unit:
-        found.unit = tag.unit
+        description.unit = tag.unit
     if tag.description:
-        found.description = tag.description
-    return found
+        description.description = tag.description
+    return description
 
 
 def _reading(row: Row) -> messages.TagReading:
-    found = messages.TagReading(tag=row.name, quality=row.quality_text)
-    _set(found, row.value, row.tag.type)
+    reading = messages.TagReading(tag=row.name, quality=row.quality_text)
+    _set(reading, row.value, row.tag.type)
     if row.time_ms:
-        found.time.FromMilliseconds(row.time_ms)
-    return found
+        reading.time.FromMilliseconds(row.time_ms)
+    return reading
 
 
 def _past(image: TagImage, row: dict[str, Any], aggregate: str) -> messages.TagReading:
-    """A row of the gateway's history. A gap has no tag: nothing is known of any until the next reading."""
+    """Convert a row of the gateway's history.
+
+    A gap has no tag: it applies to all tags until their next reading.
+    """
     if row["kind"] == "gap":
-        found = messages.TagReading(quality=f"gap/{row['reason']}")
-        found.time.FromJsonString(row["from"])
-        return found
-    known = image.find(row["name"])
-    kind = "" if known is None else known.tag.type
-    found = messages.TagReading(tag=row["name"])
+        reading = messages.TagReading(quality=f"gap/{row['reason']}")
+        reading.time.FromJsonString(row["from"])
+        return reading
+    tag_row = image.find(row["name"])
+    kind = "" if tag_row is None else tag_row.tag.type
+    reading = messages.TagReading(tag=row["name"])
     if row["kind"] == "value":
-        found.quality = row["quality"]
-        _set(found, row["value"], kind)
-        found.time.FromJsonString(row["time"])
+        reading.quality = row["quality"]
+        _set(reading, row["value"], kind)
+        reading.time.FromJsonString(row["time"])
     else:
         value = row[aggregate] if aggregate in _OF_SPAN else row["more"][aggregate]
         _set(
-            found,
+            reading,
             value,
             kind if aggregate in {"first", "last"} else "int" if aggregate == "count" else "float",
         )
-        found.time.FromJsonString(row["from"])
-    return found
+        reading.time.FromJsonString(row["from"])
+    return reading
 
 
 def _set(reading: messages.TagReading, value: Any, kind: str) -> None:
-    """A value as the gateway tells it: bytes as hexadecimal digits, structures as JSON."""
+    """Set a reading's value from the gateway's form, in which bytes are hexadecimal and
+    structures are JSON.
+    """
     if value is None:
         return
     target = reading.value
@@ -278,29 +292,32 @@ def _set(reading: messages.TagReading, value: Any, kind: str) -> None:
 
 
 def _plain(value: messages.ProcessValue) -> object:
-    """As the gateway takes it."""
+    """Convert a `ProcessValue` to the JSON value that the gateway expects."""
     kind = value.WhichOneof("kind")
     if kind == "json":
         try:
             return msgspec.json.decode(value.json)
         except DECODE_ERRORS as error:
             raise invalid("value.json", value.json, f"JSON ({error})") from None
-    found: object = getattr(value, str(kind))
-    return found.hex() if isinstance(found, bytes) else found
+    content: object = getattr(value, str(kind))
+    return content.hex() if isinstance(content, bytes) else content
 
 
 def _refusal(reply: Reply) -> Failure:
-    """Why the gateway refuses something."""
-    found = msgspec.json.decode(reply.body) if reply.body else {}
-    text = found.get("detail") or found.get("title") or f"the gateway answers {reply.code}"
+    """Return the `Failure` for an error response from the gateway."""
+    body = msgspec.json.decode(reply.body) if reply.body else {}
+    text = body.get("detail") or body.get("title") or f"the gateway responded with status {reply.code}"
     if reply.code == 404:
         return Failure(REASON_NOT_FOUND, text)
     if reply.code < 500 and reply.code != 429:
-        field, seen = found.get("field", ""), found.get("found", "")
-        return Failure(REASON_INVALID, text, field=field, found=seen, expected=found.get("expected", ""))
+        field, seen = body.get("field", ""), body.get("found", "")
+        return Failure(REASON_INVALID, text, field=field, found=seen, expected=body.get("expected", ""))
     return Failure(REASON_UNAVAILABLE, text)
 
 
 def _cut(readings: list[messages.TagReading]) -> Iterable[list[messages.TagReading]]:
-    """At least one part: a word is one too."""
+    """Split `readings` into messages.
+
+    There is always at least one, as an empty message serves as a heartbeat.
+    """
     return (readings[at : at + READINGS] for at in range(0, max(1, len(readings)), READINGS))

@@ -1,4 +1,4 @@
-"""Programs never see that a site has given up its copy of some keys: their calls wait until it is back."""
+"""Transparent refetching of keys whose copy the site has dropped. Calls wait until the copy is back."""
 
 from __future__ import annotations
 
@@ -12,34 +12,37 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.engine import Compacted, Engine, NoAnswer, Update
 from gateway.cluster.wire.commands import Put
 
-FETCH_S: Final = 20.0  # that a call waits
+FETCH_S: Final = 20.0  # maximum time that a call waits
 
 
 class GivenUpCopies:
-    """Of one member."""
+    """Fetches dropped copies on demand for one member."""
 
     def __init__(self, engine: Engine, copy: StoreCopy) -> None:
         self._engine: Final = engine
         self._copy: Final = copy
-        self.used: Callable[[bytes, bytes], None] = lambda _first, _end: None  # is told what is needed
+        # called with each key range used
+        self.used: Callable[[bytes, bytes], None] = lambda _first, _end: None
 
     @property
     def fetched_at(self) -> int:
-        """The revision from which on all copies are as they are now."""
+        """The revision at which the set of copies last changed."""
         item = self._copy.get(COPIES)
         return 0 if item is None else item.changed
 
     async def need(self, first: bytes, end: bytes = b"") -> None:
-        """Return once the keys from `first` up to `end` are here: read them before the next `await`.
+        """Wait until the keys from `first` up to `end` are available locally.
 
-        Without `end`: `first` alone. Raises `NoAnswer`.
+        Read them before the next `await`.
+
+        Without `end`, wait only for the key `first`. Raise `NoAnswer` on timeout.
         """
         self.used(first, end)
         if self._missing(first, end):
             await self._fetch(lambda: self._missing(first, end))
 
     async def need_each(self, keys: Collection[bytes]) -> None:
-        """As `need`."""
+        """Wait until all of `keys` are available locally, as `need` does."""
 
         def missing() -> dict[bytes, str]:
             return {prefix: text for key in keys for prefix, text in self._missing(key).items()}
@@ -48,7 +51,10 @@ class GivenUpCopies:
             await self._fetch(missing)
 
     def check_update(self, update: Update, ranges: Collection[tuple[bytes, bytes]]) -> None:
-        """For a watch of these keys. Raises `Compacted` where it would take a given up copy for deleted."""
+        """Check an update for a watch of `ranges`.
+
+        Raise `Compacted` if a dropped copy would look like a deletion.
+        """
         for first, end in ranges:
             self.used(first, end)
         if any(change.item is None for change in update.changes):
@@ -64,20 +70,23 @@ class GivenUpCopies:
         return given_up(self._copy.range(PREFIXES, PREFIXES_END), first, end)
 
     async def _fetch(self, missing: Callable[[], dict[bytes, str]]) -> None:
-        copy, why = self._copy, ""
+        copy, reason = self._copy, ""
         try:
             async with asyncio.timeout(FETCH_S):
-                while found := missing():
+                while dropped := missing():
                     seen = copy.revision
-                    for prefix, text in found.items():
-                        why = f"{prefix.decode()}*: {text}"
+                    for prefix, text in dropped.items():
+                        reason = f"{prefix.decode()}*: {text}"
                         if copy.get(WANTED + prefix) is None:
-                            with suppress(NoAnswer):  # it is asked again
+                            with suppress(NoAnswer):  # retried in the next iteration
                                 await self._engine.change(Put(WANTED + prefix, b""))
                     updates = copy.subscribe(PREFIXES, PREFIXES_END, from_revision=seen + 1)
                     async with aclosing(updates):
                         with suppress(Compacted):
                             await anext(updates)
         except TimeoutError:
-            text = f"{why}, and it is not back after {FETCH_S:g} s: try again, or ask there"
+            text = (
+                f"{reason}, and it was not fetched within {FETCH_S:g} s: try again, or send the request to "
+                "that site"
+            )
             raise NoAnswer(text, may_have_happened=False) from None

@@ -1,4 +1,4 @@
-"""Frees what was locked for other sites, once the configuration has none any more."""
+"""Removal of leftover locks for other sites once the configuration no longer has any other sites."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.storage")
 
-AGENT: Final = b"\x00sites/agent"  # a member holds it while its configuration names other sites
-PROMISES: Final = b"\x00sites/agreement/promises/"  # why single keys are locked
+AGENT: Final = b"\x00sites/agent"  # held by a member while its configuration lists other sites
+PROMISES: Final = b"\x00sites/agreement/promises/"  # the reasons why individual keys are locked
 AGAIN_S: Final = 30.0
 
 
 async def remove_guards(engine: Engine, copy: StoreCopy) -> None:
-    """Until none is left. While a member still speaks for the site, it waits."""
+    """Remove all guards, retrying until none is left. Wait while a member is still the site's agent."""
     await copy.reach(0)
     while copy.get(COMMANDS) is not None or any(True for _ in copy.range(GUARDS, GUARDS_END)):
-        then = Delete(GUARDS, GUARDS_END), Delete(PROMISES, end_of(PROMISES)), Delete(COMMANDS)
-        remove = Transaction((Check(AGENT, revision=0),), then)
+        deletions = Delete(GUARDS, GUARDS_END), Delete(PROMISES, end_of(PROMISES)), Delete(COMMANDS)
+        remove = Transaction((Check(AGENT, revision=0),), deletions)
         try:
             if (await engine.change(remove)).is_done:
-                _log.info("keys that were locked for other sites are free: the configuration names none")
+                _log.info("unlocked the keys reserved for other sites: none are configured")
         except GatewayError as error:
-            _log.info("keys stay locked for other sites", extra={"reason": str(error)})
+            _log.info("keys remain locked for other sites", extra={"reason": str(error)})
         await asyncio.sleep(AGAIN_S)

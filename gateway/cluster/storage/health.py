@@ -1,4 +1,4 @@
-"""`grpc.health.v1`: whether reading works, and whether writing does. They are asked apart."""
+"""The `grpc.health.v1` service, with separate checks for reading and writing."""
 
 from __future__ import annotations
 
@@ -16,31 +16,38 @@ from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_NOT_FOUND
 from gateway.core.errors import GatewayError
 
-READING: Final = "read"  # what may be old, from the copy
+READING: Final = "read"  # reads from the local copy, which may be outdated
 WRITING: Final = "write"
-PROBE_S: Final = 5.0  # how long it holds that a write worked
+PROBE_S: Final = 5.0  # how long the result of a write probe is cached
 PROBE_TIMEOUT_S: Final = 3.0
 
 
 class HealthService:
-    """Any other name is well only where both are: nobody hears "healthy" while writes are refused."""
+    """The gRPC health service.
+
+    Names other than `read` and `write` are healthy only if both work, so that no client sees "healthy" while
+    writes are rejected.
+    """
 
     descriptor: Final = messages.DESCRIPTOR.services_by_name["Health"]
 
     def __init__(
         self, engine: Engine, copy: StoreCopy, names: tuple[str, ...], drain: Drain | None = None
     ) -> None:
-        """`names`: of the services. `drain`: while it is on, nothing is well."""
+        """Initialise the service.
+
+        `names` are the known service names. Nothing is healthy while `drain` is active.
+        """
         self._drain: Final = drain or Drain()
         self._engine: Final = engine
         self._copy: Final = copy
         self._names: Final = frozenset(("", READING, WRITING, *names))
         self._probing: Final = asyncio.Lock()
         self._probed_s = -PROBE_S
-        self.trouble = ""  # why a write failed, the last time that somebody asked
+        self.trouble = ""  # error of the last write probe, or empty
 
     async def Check(self, request: messages.HealthCheckRequest, _call: Call) -> messages.HealthCheckResponse:  # noqa: N802
-        """As grpc.health.v1 says."""
+        """Return the serving status, as specified by grpc.health.v1."""
         if request.service not in self._names:
             raise Failure(
                 REASON_NOT_FOUND,
@@ -53,25 +60,29 @@ class HealthService:
     async def Watch(  # noqa: N802
         self, request: messages.HealthCheckRequest, _call: Call
     ) -> AsyncIterator[messages.HealthCheckResponse]:
-        """As grpc.health.v1 says: the status now, then each other one."""
-        told = None
+        """Stream the current serving status and then each change, as specified by grpc.health.v1."""
+        last_sent = None
         while True:
             status = messages.HealthCheckResponse.SERVICE_UNKNOWN
             if request.service in self._names:
                 status = await self._status(request.service)
-            if status != told:
+            if status != last_sent:
                 yield messages.HealthCheckResponse(status=status)
-            told = status
+            last_sent = status
             await asyncio.sleep(PROBE_S)
 
     async def _status(self, name: str) -> messages.HealthCheckResponse.ServingStatus:
-        is_well = (name == WRITING or self._copy.is_loaded) and not self._drain.is_on
-        if is_well and name != READING:
-            is_well = await self.can_write()
-        return messages.HealthCheckResponse.SERVING if is_well else messages.HealthCheckResponse.NOT_SERVING
+        is_healthy = (name == WRITING or self._copy.is_loaded) and not self._drain.is_on
+        if is_healthy and name != READING:
+            is_healthy = await self.can_write()
+        return (
+            messages.HealthCheckResponse.SERVING if is_healthy else messages.HealthCheckResponse.NOT_SERVING
+        )
 
     async def can_write(self) -> bool:
-        """By an empty write, which goes through the disks of a majority like every other one."""
+        """Return whether writes work, by probing with an empty write that must reach the disks
+        of a majority.
+        """
         async with self._probing:
             now_s = asyncio.get_running_loop().time()
             if now_s - self._probed_s >= PROBE_S:

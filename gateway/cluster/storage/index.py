@@ -1,7 +1,7 @@
-"""Entries by their labels, in an SQLite file of this member's own. Blocking.
+"""An index of entries by label, in a SQLite file local to this member. All calls block.
 
-It is made from the copy of the store and from every change after it. Where the file is missing, damaged or
-behind, it is made anew: nothing is in it that the store does not have.
+It is built from the copy of the store and every later change. It holds nothing that the store does not, so a
+missing, corrupt or outdated file is rebuilt.
 """
 # ruff: noqa: S608 - statements are composed of constants and placeholders
 
@@ -37,10 +37,10 @@ from gateway.disk.sql_batches import BATCH_ROWS, batches, insert_rows, marks, pa
 
 DIGEST_BYTES: Final = 32
 TEXT, NUMBER, TRUTH, TIME, NO_NUMBER = range(1, 6)
-"""Kinds of label values: those of one kind are compared, and sorted in this order."""
+"""Types of label values, in sort order. Only values of the same type are compared."""
 _INTEGER_MAX: Final = (1 << 63) - 1
-_BATCH_BYTES: Final = 1 << 20  # of the rows that are inserted together
-_FORMAT: Final = 4  # of the tables: another one is made anew
+_BATCH_BYTES: Final = 1 << 20  # size of the rows inserted in one batch
+_FORMAT: Final = 4  # schema version; a file with another version is rebuilt
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS state (revision INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS entries (
@@ -93,19 +93,21 @@ _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
 class EntryIndex:
-    """Written by one thread, read by others with `reader`. Every method raises `StorageError`.
+    """The SQLite label index.
 
-    An entry that cannot be indexed is left out until it is replaced or deleted, and listed in `set_aside`.
+    One thread writes; others read through `reader`. Any method can raise `StorageError`.
+
+    An entry that cannot be indexed is skipped until it is replaced or deleted, and listed in `set_aside`.
     """
 
     def __init__(self, path: Path) -> None:
         self.path: Final = path
-        self.set_aside: Final[dict[bytes, str]] = {}  # store key → reason; `begin` finds them again
+        self.set_aside: Final[dict[bytes, str]] = {}  # store key → reason; `begin` rediscovers them
         self._database = self._open()
 
     def _open(self) -> sqlite3.Connection:
         with storage_faults(self.path):
-            with suppress(sqlite3.DatabaseError), ExitStack() as unfit:  # damaged: the store has all of it
+            with suppress(sqlite3.DatabaseError), ExitStack() as unfit:  # corrupt: rebuild it from the store
                 database = open_database(self.path, "", survives_power_cuts=False)
                 unfit.callback(database.close)
                 (version,) = database.execute("PRAGMA user_version").fetchone()
@@ -120,7 +122,7 @@ class EntryIndex:
             return database
 
     def reader(self) -> sqlite3.Connection:
-        """A connection for another thread, which only reads."""
+        """Open a read-only connection for another thread."""
         with storage_faults(self.path):
             database = sqlite3.connect(
                 f"{self.path.absolute().as_uri()}?mode=ro",
@@ -132,18 +134,21 @@ class EntryIndex:
             return database
 
     def close(self) -> None:
-        """What was told is in the file."""
+        """Close the database. All applied changes are in the file."""
         self._database.close()
 
     def remove(self) -> None:
-        """After a fault: the next one is made anew."""
+        """Close and delete the database after an error, so that it is rebuilt."""
         self._database.close()
         _unlink(self.path)
 
-    # What the store says
+    # Updates from the store
 
     def begin(self, revision: int, items: Mapping[bytes, Item]) -> None:
-        """Everything that the store held at a revision. What is in the file already stays there."""
+        """Synchronise the index with the store's `items` at `revision`.
+
+        Rows that are already correct are kept.
+        """
         with storage_faults(self.path), change(self._database) as database:
             self.set_aside.clear()
             stale: list[int] = []
@@ -159,22 +164,22 @@ class EntryIndex:
             database.execute("UPDATE state SET revision=?", (revision,))
 
     def _missing_rows(self, items: Mapping[bytes, Item]) -> Iterator[_Row | None]:
-        """Yield the rows that the table lacks. It must have no outdated ones."""
+        """Yield the rows that the table lacks. The table must contain no outdated rows."""
         for keys in batches(filter(_is_indexed, items)):
-            for where, parameters, selected in _selections(keys):
-                found = self._database.execute(
-                    f"SELECT is_old, key, revision FROM entries WHERE {where}", parameters
+            for condition, parameters, selected in _selections(keys):
+                cursor = self._database.execute(
+                    f"SELECT is_old, key, revision FROM entries WHERE {condition}", parameters
                 )
-                known = {version_key(key, revision) if is_old else key for is_old, key, revision in found}
-                yield from (self._row_of(key, items[key], items) for key in selected if key not in known)
+                indexed = {version_key(key, revision) if is_old else key for is_old, key, revision in cursor}
+                yield from (self._row_of(key, items[key], items) for key in selected if key not in indexed)
 
     def apply(self, updates: Iterable[Update]) -> None:
-        """What changed since, in order, each revision whole."""
+        """Apply `updates`, which must be complete revisions in order."""
         revision = 0
-        rows: dict[bytes, _Row | None] = {}  # of a key that was written often, only the last one counts
+        rows: dict[bytes, _Row | None] = {}  # only the last write to each key counts
         for update in updates:
             revision = update.revision
-            items = {one.key: one.item for one in update.changes}
+            items = {key_change.key: key_change.item for key_change in update.changes}
             for key, item in items.items():
                 if _is_indexed(key):
                     self.set_aside.pop(key, None)
@@ -188,62 +193,70 @@ class EntryIndex:
 
     @property
     def revision(self) -> int:
-        """Up to which everything is in it."""
+        """The revision up to which the index is complete."""
         with storage_faults(self.path):
             return int(self._database.execute("SELECT revision FROM state").fetchone()[0])
 
-    # What is known of objects
+    # Object queries
 
     def used(self, folders: range) -> set[bytes]:
-        """Digests of all objects' chunks whose first byte is one of these."""
+        """Return the digests of the chunks in use whose first byte is in `folders`."""
         with storage_faults(self.path):
-            found = self._database.execute(
+            cursor = self._database.execute(
                 "SELECT DISTINCT digest FROM chunks WHERE digest>=? AND digest<?",
                 _bounds(folders),
             )
-            return {digest for (digest,) in found}
+            return {digest for (digest,) in cursor}
 
     def unused_since(self, folders: range, unused: set[bytes], now_s: int) -> dict[bytes, int]:
-        """All chunks whose first byte is one of these and that no object has: since when that is known."""
-        if self.set_aside:  # such an entry may be an object that has them
+        """Record the `unused` chunks whose first byte is in `folders`, and return when each was first seen
+        unused.
+        """
+        if self.set_aside:  # a skipped entry may be an object that uses them
             return dict.fromkeys(unused, now_s)
         with storage_faults(self.path):
-            found = self._database.execute(
+            cursor = self._database.execute(
                 "SELECT digest, since_s FROM unused WHERE digest>=? AND digest<?",
                 _bounds(folders),
             )
-            known: dict[bytes, int] = dict(found)
-            new, gone = unused - known.keys(), known.keys() - unused
-            if new or gone:
+            recorded: dict[bytes, int] = dict(cursor)
+            new, obsolete = unused - recorded.keys(), recorded.keys() - unused
+            if new or obsolete:
                 with change(self._database) as database:
-                    database.executemany("DELETE FROM unused WHERE digest=?", [(one,) for one in gone])
-                    database.executemany("INSERT INTO unused VALUES (?, ?)", [(one, now_s) for one in new])
-            return {digest: known.get(digest, now_s) for digest in unused}
+                    database.executemany(
+                        "DELETE FROM unused WHERE digest=?", [(digest,) for digest in obsolete]
+                    )
+                    database.executemany(
+                        "INSERT INTO unused VALUES (?, ?)", [(digest, now_s) for digest in new]
+                    )
+            return {digest: recorded.get(digest, now_s) for digest in unused}
 
     def keys_with(self, digest: bytes) -> list[str]:
-        """Of objects that have a chunk, or had it in an older version."""
+        """Return the keys of the objects that use the chunk `digest`, in their current or an
+        older version.
+        """
         with storage_faults(self.path):
-            found = self._database.execute(
+            cursor = self._database.execute(
                 "SELECT DISTINCT key FROM entries JOIN chunks ON entry=id WHERE digest=? LIMIT 1000",
                 (digest,),
             )
-            return [key.decode() for (key,) in found]
+            return [key.decode() for (key,) in cursor]
 
     def usages(self) -> dict[str, tuple[int, int, int]]:
-        """Return each application's keys, the bytes that count against its quota, and those of content."""
+        """Return each application's number of keys, bytes counted against its quota, and bytes of content."""
         with storage_faults(self.path):
-            found = self._database.execute(
+            cursor = self._database.execute(
                 "SELECT application, keys, bytes, content FROM usages WHERE entries>0"
             )
-            return {application: (count, size, content) for application, count, size, content in found}
+            return {application: (count, size, content) for application, count, size, content in cursor}
 
     def ended(self, now_ms: int) -> list[tuple[bytes, int]]:
-        """Keys that were to be kept until now, with their revision."""
+        """Return the keys that have expired by `now_ms`, with their revisions."""
         with storage_faults(self.path):
-            found = self._database.execute(
+            cursor = self._database.execute(
                 "SELECT key, revision FROM entries WHERE is_old=0 AND delete_at_ms<=? LIMIT 1000", (now_ms,)
             )
-            return found.fetchall()
+            return cursor.fetchall()
 
     def _row_of(self, key: bytes, item: Item, items: Mapping[bytes, Item | None]) -> _Row | None:
         try:
@@ -283,23 +296,23 @@ class EntryIndex:
         insert_rows(self._database, "INSERT OR IGNORE INTO chunks", chunks)
 
     def _forget(self, keys: Sequence[bytes]) -> None:
-        for where, parameters, _ in _selections(keys):
-            self._remove(where, parameters)
+        for condition, parameters, _ in _selections(keys):
+            self._remove(condition, parameters)
 
-    def _remove(self, where: str, parameters: Sequence[object]) -> None:
+    def _remove(self, condition: str, parameters: Sequence[object]) -> None:
         """Remove the entries that meet a condition, with their labels and chunks."""
         database = self._database
         objects = (
-            f"SELECT id, details FROM entries WHERE {where} AND instr(details, CAST('manifest' AS BLOB))"
+            f"SELECT id, details FROM entries WHERE {condition} AND instr(details, CAST('manifest' AS BLOB))"
         )
         for number, data in database.execute(objects, parameters).fetchall():
             if manifest := _DETAILS.decode(data).manifest:
                 chunks = ((digest, number) for digest in digests_of(manifest.chunks))
                 database.executemany("DELETE FROM chunks WHERE digest=? AND entry=?", chunks)
         database.execute(
-            f"DELETE FROM labels WHERE entry IN (SELECT id FROM entries WHERE {where})", parameters
+            f"DELETE FROM labels WHERE entry IN (SELECT id FROM entries WHERE {condition})", parameters
         )
-        database.execute(f"DELETE FROM entries WHERE {where}", parameters)
+        database.execute(f"DELETE FROM entries WHERE {condition}", parameters)
 
 
 def _unlink(path: Path) -> None:
@@ -308,9 +321,9 @@ def _unlink(path: Path) -> None:
 
 
 class _Row(NamedTuple):
-    """What the table has as the store says it; the other columns follow from it."""
+    """The columns of a row that come from the store. The other columns are derived from them."""
 
-    is_old: int  # a version of before
+    is_old: int  # 1 for an older version of an object
     key: bytes
     revision: int
     created: int
@@ -324,7 +337,7 @@ class _Row(NamedTuple):
 
 
 def _row(key: bytes, item: Item, items: Mapping[bytes, Item | None]) -> _Row | None:
-    """`items`: among which the details of a key are. None for keys of our own."""
+    """Return the row for a store key, or None for an internal key. Its metadata is looked up in `items`."""
     if key.startswith(VERSIONS):
         version = _VERSION.decode(item.value)
         old, revision = split_version_key(key)
@@ -383,12 +396,15 @@ def _row_batches(rows: Iterable[_Row | None]) -> Iterator[list[_Row]]:
 def _is_text(key: bytes) -> bool:
     try:
         return bool(key.decode())
-    except UnicodeDecodeError:  # no program can name it
+    except UnicodeDecodeError:  # applications cannot refer to such a key
         return False
 
 
 def column_of(value: LabelValue) -> tuple[int, bytes | int | float]:
-    """Kind and value, as the index has them. Text is bytes: they sort as its characters do."""
+    """Return a label's type and value as stored in the index.
+
+    Text is stored as bytes, which sort by code point.
+    """
     if isinstance(value, str):
         return TEXT, value.encode("utf-8", "surrogatepass")
     if isinstance(value, Time):
@@ -399,10 +415,13 @@ def column_of(value: LabelValue) -> tuple[int, bytes | int | float]:
 
 
 def _time_column(ns: int) -> bytes | int | float:
-    """SQLite's integers end in 2262. A later time becomes a blob, which sorts after every number."""
+    """Return the column value of a time.
+
+    SQLite integers end in 2262; later times are blobs, which sort last.
+    """
     if ns > _INTEGER_MAX:
         return ns.to_bytes(16, "big")
-    return ns if ns >= -_INTEGER_MAX - 1 else -math.inf  # only a query can name such an early time
+    return ns if ns >= -_INTEGER_MAX - 1 else -math.inf  # only a query can contain such an early time
 
 
 def _bounds(folders: range) -> tuple[bytes, bytes]:
@@ -411,5 +430,5 @@ def _bounds(folders: range) -> tuple[bytes, bytes]:
 
 
 def digests_of(chunks: bytes) -> Iterator[bytes]:
-    """Of a manifest, in order."""
+    """Iterate over the digests in a manifest's `chunks`, in order."""
     return (chunks[at : at + DIGEST_BYTES] for at in range(0, len(chunks), DIGEST_BYTES))

@@ -1,4 +1,4 @@
-"""Keeps the index of labels up with the copy of the store, and answers from it."""
+"""Keeps the label index in sync with the copy of the store, and runs queries on it."""
 
 from __future__ import annotations
 
@@ -26,17 +26,18 @@ from gateway.disk.database import storage_faults
 _log = logging.getLogger("gateway.storage")
 
 T = TypeVar("T")
-BATCH_MAX: Final = 10_000  # changes of the store in one transaction; the last revision may exceed it
-PAUSE_S: Final = (
-    0.1  # between two changes, unless somebody waits: of a key that is written often, the last value counts
-)
-AGAIN_S: Final = 1.0  # after a fault of the disk
-FULL_S: Final = 30.0  # until a full disk is tried again
-LAG_S: Final = 10.0  # behind the store, until health shows a warning
+BATCH_MAX: Final = 10_000  # store changes per transaction; the last revision may exceed it
+PAUSE_S: Final = 0.1  # delay between index updates, unless a caller waits; coalesces frequent writes to a key
+AGAIN_S: Final = 1.0  # retry delay after a disk error
+FULL_S: Final = 30.0  # retry delay when the disk is full
+LAG_S: Final = 10.0  # lag behind the store after which health shows a warning
 
 
 class Indexer:
-    """`run` it. `revision`: up to which the index knows the store; -1 until there is one."""
+    """Maintains the label index; call `run`.
+
+    `revision` is the last indexed revision, or -1 without an index.
+    """
 
     def __init__(self, path: Path, copy: StoreCopy) -> None:
         self._path: Final = path
@@ -44,14 +45,14 @@ class Indexer:
         self._writer: Final = Worker("storage-index")
         self._reader: Final = Worker("storage-query")
         self._index: EntryIndex | None = None
-        self._connection: sqlite3.Connection | None = None  # of the reader
+        self._connection: sqlite3.Connection | None = None  # used by the reader thread
         self._moved: Final = asyncio.Condition()
-        self._wanted: Final = asyncio.Event()  # somebody waits for a revision
+        self._wanted: Final = asyncio.Event()  # set when a caller waits for a revision
         self.revision = -1
         self._loads = 0  # `StoreCopy.loads` of the copy that `revision` refers to
-        self._fault = ""  # that a question met
-        self.trouble = ""  # why it stands still
-        self._left_out = ""  # which entries it leaves out
+        self._fault = ""  # storage error that a query ran into
+        self.trouble = ""  # why indexing has stalled
+        self._left_out = ""  # warning about skipped entries
         self._goal = (-1, 0.0)  # a revision of the copy, and the loop time at which it was seen
 
     @property
@@ -61,26 +62,29 @@ class Indexer:
 
     @property
     def warning(self) -> str:
-        """Why queries may lack entries, or "". Read it regularly: it also samples the lag."""
+        """A warning if queries may miss entries, otherwise "".
+
+        Read it regularly, because it also samples the lag.
+        """
         now_s = asyncio.get_running_loop().time()
         goal, since_s = self._goal
         built = -1 if self.is_outdated else self.revision
         if built >= min(goal, self._copy.revision) or not self._copy.is_loaded:
             self._goal = self._copy.revision if self._copy.is_loaded else -1, now_s
         elif now_s - since_s > LAG_S:
-            state = "has been under construction" if built < 0 else "has lagged behind the store"
-            return f"the index of labels {state} for more than {LAG_S:g} s: queries lack newer writes or wait"
+            state = "has been building" if built < 0 else "has lagged behind the store"
+            return f"the label index {state} for more than {LAG_S:g} s: queries miss recent writes or wait"
         return self._left_out
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Build the index and keep it in sync until cancelled."""
         while True:
             try:
                 with isolated(Compacted, StorageError):
                     await self._index_and_follow()
             except Compacted:
                 continue
-            except StorageFull as error:  # nothing is damaged: it goes on once there is room
+            except StorageFull as error:  # nothing is corrupt: resume once there is free space
                 self._note(str(error))
                 await asyncio.sleep(FULL_S)
             except (StorageError, PoisonInput) as error:
@@ -95,21 +99,26 @@ class Indexer:
         finally:
             self._copy.holds.pop(self, None)
 
-    def _note(self, trouble: str) -> None:
-        if trouble != self.trouble:
-            _log.error("the index of labels stands still", extra={"reason": trouble})
-        self.trouble = trouble
+    def _note(self, error: str) -> None:
+        if error != self.trouble:
+            _log.error("the label index has stalled", extra={"reason": error})
+        self.trouble = error
 
     def _note_set_aside(self) -> None:
-        """Call this only between two changes of the index, which run on a thread."""
+        """Update the warning about skipped entries.
+
+        Call only between index updates, which run on a thread.
+        """
         warning = ""
         if self._index is not None and self._index.set_aside:
             key, reason = next(iter(self._index.set_aside.items()))
             name = (split_version_key(key)[0] if key.startswith(VERSIONS) else key).decode(errors="replace")
             count = len(self._index.set_aside)
-            warning = f"the index of labels leaves out {count} of the entries, first {name!r}: {reason}"
+            warning = f"the label index skips {count} of the entries, starting with {name!r}: {reason}"
         if warning and not self._left_out:
-            _log.error("queries do not find some entries: replace or delete them", extra={"reason": warning})
+            _log.error(
+                "some entries are missing from queries: replace or delete them", extra={"reason": warning}
+            )
         self._left_out = warning
 
     async def _begin(self) -> None:
@@ -117,7 +126,7 @@ class Indexer:
         revision, loads, items = self._copy.revision, self._copy.loads, self._copy.snapshot()
         self._copy.holds[self] = revision
 
-        def begin() -> None:
+        def sync() -> None:
             index = self._index or EntryIndex(self._path)
             try:
                 index.begin(revision, items)
@@ -125,14 +134,14 @@ class Indexer:
                 if index is not self._index:
                     index.close()
                 raise
-            self._index = index  # on the thread: `close` finds it, also where `run` has ended meanwhile
+            self._index = index  # set on the thread, so `close` finds it even if `run` has ended
 
-        await self._writer.run(begin)
+        await self._writer.run(sync)
         self._loads = loads
         await self._reached(revision)
 
     async def _follow(self) -> None:
-        if self._loads != self._copy.loads:  # it was loaded again meanwhile, perhaps from a restored store
+        if self._loads != self._copy.loads:  # reloaded meanwhile, perhaps from a restored store
             raise Compacted(self.revision + 1, self._copy.oldest)
         batch: list[Update] = []
         changes = 0
@@ -144,7 +153,7 @@ class Indexer:
             is_newest = update.revision >= self._copy.revision
             if is_newest or changes >= BATCH_MAX:
                 self._copy.holds[self] = update.revision
-                if changes:  # else the disk has nothing to do
+                if changes:  # otherwise there is nothing to write
                     await self._on_index(partial(EntryIndex.apply, updates=batch))
                 await self._reached(update.revision)
                 batch, changes = [], 0
@@ -163,7 +172,7 @@ class Indexer:
             self._moved.notify_all()
 
     async def _drop(self) -> None:
-        """The file may be damaged: nothing of it is used again."""
+        """Delete the index file, which may be corrupt."""
         self.revision, self._fault = -1, ""
         index, self._index = self._index, None
         connection, self._connection = self._connection, None
@@ -173,7 +182,7 @@ class Indexer:
             await self._writer.run(index.remove)
 
     async def reach(self, revision: int) -> None:
-        """Wait until the index is as new as that, and there."""
+        """Wait until the index exists and has reached `revision`."""
         if self.revision < revision:
             self._wanted.set()
         async with self._moved:
@@ -183,41 +192,44 @@ class Indexer:
         return self.revision >= max(0, revision) and not self.is_outdated
 
     async def query(self, query: Query, *, may_read: Callable[[bytes], bool]) -> Page:
-        """Raises `Failure`, `StorageError`."""
+        """Run `query` on the index and return one page. Raises `Failure` or `StorageError`."""
         await self.reach(0)
-        known = self.revision
+        indexed_revision = self.revision
 
         def run() -> Page:
             with storage_faults(self._path):
                 if self._connection is None:
                     if self._index is None:
-                        raise StorageError(f"the index of labels is made anew: {self.trouble}")
+                        raise StorageError(f"the label index is being rebuilt: {self.trouble}")
                     self._connection = self._index.reader()
                 return query.run(self._connection, may_read=may_read)
 
         page = await self._doubt(self._reader.run(run))
-        return msgspec.structs.replace(page, revision=max(page.revision, known))
+        return msgspec.structs.replace(page, revision=max(page.revision, indexed_revision))
 
-    async def ask(self, question: Callable[[EntryIndex], T]) -> T:
-        """Something else that the index knows. Raises `StorageError`."""
+    async def ask(self, function: Callable[[EntryIndex], T]) -> T:
+        """Call a function with the index on its thread and return the result. Raises `StorageError`."""
         await self.reach(0)
-        return await self._on_index(question)
+        return await self._on_index(function)
 
     async def usages(self) -> dict[str, tuple[int, int, int]]:
-        """Keys and bytes that each application has written by now. Raises `StorageError`."""
+        """Return the number of keys and bytes that each application has written. Raises `StorageError`."""
         await self.reach(self._copy.revision)
         return await self._on_index(EntryIndex.usages)
 
     async def _on_index(self, work: Callable[[EntryIndex], T]) -> T:
         index = self._index
         if index is None:
-            raise StorageError(f"the index of labels is made anew: {self.trouble}")
+            raise StorageError(f"the label index is being rebuilt: {self.trouble}")
         return await self._doubt(self._writer.run(lambda: work(index)))
 
-    async def _doubt(self, answer: Awaitable[T]) -> T:
-        """After a fault the file is made anew, at the next word of the store."""
+    async def _doubt(self, operation: Awaitable[T]) -> T:
+        """Await an index operation.
+
+        After a storage error, have the index rebuilt at the next store update.
+        """
         try:
-            return await answer
+            return await operation
         except StorageFull:
             raise
         except StorageError as error:
@@ -225,7 +237,7 @@ class Indexer:
             raise
 
     async def close(self) -> None:
-        """After `run` has ended."""
+        """Close the threads and the database. Call this after `run` has ended."""
         self._writer.close()
         self._reader.close()
         if self._connection is not None:

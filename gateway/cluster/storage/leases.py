@@ -1,6 +1,6 @@
-"""Leases of applications. Whose one is lies in the store under the lease itself, and goes with it.
+"""Ownership of application leases. The owner is stored in a key attached to the lease, and expires with it.
 
-Without that, an application could have keys deleted that it may not write: by ending the lease they go with.
+Without this, an application could delete keys that it may not write by revoking their lease.
 """
 
 from __future__ import annotations
@@ -17,30 +17,30 @@ from gateway.cluster.wire.commands import Put
 
 
 class Leases:
-    """Each application can use its own only."""
+    """Restricts each application to its own leases."""
 
     def __init__(self, engine: Engine, copy: StoreCopy) -> None:
         self._engine: Final = engine
         self._copy: Final = copy
 
     async def own(self, lease: int, application: str) -> None:
-        """A new one belongs to an application from now on."""
+        """Record `application` as the owner of a new lease."""
         try:
             outcome = await self._engine.change(Put(_key(lease), application.encode(), lease))
         except NoLease:
-            return  # granted long ago, and asked for again
+            return  # a retried request for a lease that has since expired
         await self._copy.reach(outcome.revision)
 
     async def check(self, leases: Iterable[int], application: str) -> None:
-        """Raises `Failure` where one has ended, or is somebody else's."""
+        """Raise `Failure` if any of `leases` has expired or belongs to another application."""
         for lease in filter(None, leases):
             if not await self.is_own(lease, application):
-                text = f"lease: found {lease}, which has ended or is none of {application}"
+                text = f"lease: found {lease}, which has expired or does not belong to {application}"
                 raise Failure(REASON_NOT_FOUND, text, field="lease", found=lease)
 
     async def is_own(self, lease: int, application: str) -> bool:
-        """Whether the application got it, and it goes on."""
-        if self._copy.get(_key(lease)) is None:  # perhaps from another member, just now
+        """Return whether `lease` is active and belongs to `application`."""
+        if self._copy.get(_key(lease)) is None:  # another member may have just granted it
             await self._copy.catch_up()
         item = self._copy.get(_key(lease))
         return item is not None and item.value == application.encode()

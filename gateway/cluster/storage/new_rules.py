@@ -1,4 +1,4 @@
-"""Programs never write past a new rule of the sites: their calls wait until its guard is in the store."""
+"""Delays writes until the guard of a new site rule is in the store, so that no write bypasses the rule."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ GUARD_S: Final = 20.0  # how long a call waits for a missing guard
 
 
 async def wait_for_guards(guards: RuleGuards, copy: StoreCopy, changes: Sequence[Put | Delete]) -> None:
-    """Return once the rules of these keys hold. Raises `NoAnswer`."""
-    why = guards.why_not_yet(changes, copy.get)
-    if not why:
+    """Wait until the rules for the changed keys are in effect. Raise `NoAnswer` on timeout."""
+    reason = guards.why_not_yet(changes, copy.get)
+    if not reason:
         return
     try:
         async with asyncio.timeout(GUARD_S):
-            await copy.catch_up()  # a store without a majority says so itself
-            while why := guards.why_not_yet(changes, copy.get):
+            await copy.catch_up()  # this reports the error if the store has no majority
+            while reason := guards.why_not_yet(changes, copy.get):
                 updates = copy.subscribe(PREFIXES, PREFIXES_END, from_revision=copy.revision + 1)
                 async with aclosing(updates):
                     with suppress(Compacted):
                         await anext(updates)
     except TimeoutError:
-        raise NoAnswer(why, may_have_happened=False) from None
+        raise NoAnswer(reason, may_have_happened=False) from None

@@ -1,4 +1,4 @@
-"""Gives changes that come without an identity one: an engine may repeat them too."""
+"""Assigns identities to writes that have none, so that an engine can retry them safely."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from gateway.cluster.wire.commands import Operation, Outcome
 
 
 class OwnSession:
-    """Opened with the first change."""
+    """An internal write session, opened on the first change."""
 
     def __init__(
         self,
@@ -22,7 +22,7 @@ class OwnSession:
         self._execute: Final = execute
         self._number = 0
         self._serial = 0
-        self._unanswered: Final[dict[int, None]] = {}  # serials, rising
+        self._unanswered: Final[dict[int, None]] = {}  # serials awaiting a response, in ascending order
         self._opening: Final = asyncio.Lock()
 
     async def change(self, operation: Operation) -> Outcome:
@@ -36,13 +36,13 @@ class OwnSession:
         serial = self._serial
         self._unanswered[serial] = None
         try:
-            settled = next(iter(self._unanswered)) - 1
-            return await self._execute(operation, WriteIdentity(session, serial, settled))
+            acknowledged = next(iter(self._unanswered)) - 1
+            return await self._execute(operation, WriteIdentity(session, serial, acknowledged))
         except SessionEnded:
             if self._number == session:
-                self._number = 0  # the next one opens another
+                self._number = 0  # the next change opens a new session
             raise NoAnswer(
-                "the store was replaced meanwhile: nobody knows whether this was written"
+                "the store was replaced in the meantime: it is unknown whether this was written"
             ) from None
         finally:
             del self._unanswered[serial]

@@ -1,4 +1,4 @@
-"""Where the next page of a list begins. It stays valid while others write, and fits the same range alone."""
+"""Page tokens for lists. A token stays valid across concurrent writes, but only for the same key range."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ _CHECK_BYTES: Final = 4
 
 
 def token_for(key: bytes, first: bytes, end: bytes) -> str:
-    """For a page of `first` up to `end` that begins with `key`."""
+    """Return the token for the page that starts at `key` in the range from `first` up to `end`."""
     return urlsafe_b64encode(_check(key, first, end) + key).decode()
 
 
 def next_key(token: str, first: bytes, end: bytes) -> bytes:
-    """The other way. Raises `Failure` for a token of something else."""
+    """Return the key in `token`. Raise `Failure` if the token is invalid or belongs to another range."""
     try:
         data = urlsafe_b64decode(token.encode())
     except (Error, ValueError):
         data = b""
     check, key = data[:_CHECK_BYTES], data[_CHECK_BYTES:]
     if not first <= key < end or check != _check(key, first, end):
-        raise invalid("page_token", token, "`next_page_token` of the page before, with the same range")
+        raise invalid("page_token", token, "the `next_page_token` of the previous page, with the same range")
     return key
 
 

@@ -18,23 +18,26 @@ from gateway.cluster.storage.limits import (
 )
 
 Authenticate: TypeAlias = Callable[[Any], object]
-"""Checks the credentials in the context of a call, without its request. Raises `Failure`."""
+"""A function that checks the credentials in a call's context, without its request, and raises `Failure`."""
 
 
 class RequestParser:
-    """Turns the bytes of requests into messages of one type."""
+    """Parses request bytes into messages of one type."""
 
     def __init__(
         self, kind: Descriptor, authenticate: Authenticate | None, malformed: Callable[[Any], None]
     ) -> None:
-        """`malformed(context)` is called for each request that is not valid protobuf."""
+        """Initialise the parser.
+
+        `malformed(context)` is called for each request that is not valid protobuf.
+        """
         self._name: Final = kind.name
         self._from_bytes: Final = GetMessageClass(kind).FromString
         self._authenticate: Final = authenticate
         self._malformed: Final = malformed
 
     def parse(self, data: bytes, context: Any) -> Any:
-        """Return the message. Raises `Failure`."""
+        """Parse one request. Raise `Failure` if it is unauthorised, too large or malformed."""
         is_large = len(data) > ANONYMOUS_BYTES_MAX
         if is_large:
             if self._authenticate is not None:
@@ -49,7 +52,7 @@ class RequestParser:
         if is_large:
             for field in message.DESCRIPTOR.fields:
                 if field.is_repeated and (count := len(getattr(message, field.name))) > LIST_ITEMS_MAX:
-                    raise invalid(field.name, f"{count} items", f"{LIST_ITEMS_MAX} at most")
+                    raise invalid(field.name, f"{count} items", f"at most {LIST_ITEMS_MAX}")
         return message
 
     async def parse_each(self, stream: AsyncIterator[bytes], context: Any) -> AsyncIterator[Any]:
@@ -58,12 +61,15 @@ class RequestParser:
             yield self.parse(data, context)
 
 
-def too_large(field: str, found: str) -> Failure:
-    """Return the refusal of a request above `MESSAGE_BYTES_MAX`."""
-    expected = f"at most {MESSAGE_BYTES_MAX}, and at most {VALUE_BYTES_MAX} in a value: more is an object"
-    return invalid(field, found, expected)
+def too_large(field: str, actual: str) -> Failure:
+    """Return the error for a request larger than `MESSAGE_BYTES_MAX`."""
+    expected = (
+        f"at most {MESSAGE_BYTES_MAX}, and at most {VALUE_BYTES_MAX} in a value: store larger data as "
+        "an object"
+    )
+    return invalid(field, actual, expected)
 
 
 def refuse_large(_context: Any) -> None:
-    """The `Authenticate` of services that need no token, and therefore accept only small requests."""
-    raise invalid("request", f"more than {ANONYMOUS_BYTES_MAX} bytes", f"{ANONYMOUS_BYTES_MAX} at most")
+    """Reject a large request. This is the `Authenticate` of services that need no token."""
+    raise invalid("request", f"more than {ANONYMOUS_BYTES_MAX} bytes", f"at most {ANONYMOUS_BYTES_MAX}")

@@ -1,4 +1,4 @@
-"""The services of the storage platform, put together of their parts."""
+"""Assembly of the storage platform's services from their components."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ from gateway.cluster.storage.tag_feed import TagFeed
 from gateway.core.clock import Clock
 from gateway.disk.filesystem import RealFileSystem
 
-if TYPE_CHECKING:  # a site without others does not load it
+if TYPE_CHECKING:  # only loaded if there are other sites
     from gateway.cluster.storage.sites.service import SitesService
 
 
 class Platform(msgspec.Struct, frozen=True, kw_only=True):
-    """What services are made of. Tasks of its `supervisor` end when the settings change."""
+    """The dependencies of the services. The tasks of `supervisor` are cancelled when the settings change."""
 
     settings: StorageSettings
     engine: OpenEngine
@@ -45,13 +45,16 @@ class Platform(msgspec.Struct, frozen=True, kw_only=True):
     gateway: GatewayLink
     tags: TagFeed
     clock: Clock
-    files: Path  # what this process keeps
+    files: Path  # data directory of this process
     supervisor: Supervisor
-    at_end: contextlib.AsyncExitStack  # what is done after these tasks
+    at_end: contextlib.AsyncExitStack  # cleanup that runs after those tasks have ended
 
 
 class OfferedServices(msgspec.Struct, frozen=True, kw_only=True):
-    """What is served: `judged` for applications, `open` for anybody."""
+    """The services to serve.
+
+    Those in `judged` require an authorised application; those in `open` are public.
+    """
 
     judge: Judge
     judged: Sequence[RpcService]
@@ -63,10 +66,10 @@ class OfferedServices(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def offered(platform: Platform) -> OfferedServices:
-    """All services there are."""
+    """Create all services of the storage platform."""
     engine, copy, clock = platform.engine, platform.copy, platform.clock
     files, cluster = platform.files, platform.settings.cluster
-    if platform.settings.engine:  # what only the cluster's own store knows stays untouched
+    if platform.settings.engine:  # keep this data separate from that of the embedded store
         files, cluster = files / platform.settings.engine, f"{cluster}/{platform.settings.engine}"
         RealFileSystem().make_directory(files)
     indexer = Indexer(files / "labels.sqlite", copy)
@@ -107,7 +110,7 @@ def offered(platform: Platform) -> OfferedServices:
         writing=None if sites is None else sites.use.write,
         given_up=copies,
     )
-    judged: list[RpcService] = [
+    protected: list[RpcService] = [
         storage,
         QueryService(indexer, given_up=copies),
         objects.service,
@@ -123,23 +126,23 @@ def offered(platform: Platform) -> OfferedServices:
     )
     platform.supervisor.spawn("applications", applications.run)
 
-    async def answer(ask: Ask) -> Reply:
-        if sites is not None and ask.path.startswith("/sites"):
-            return await sites.answer(ask)
-        return await applications.answer(ask)
+    async def handle_request(request: Ask) -> Reply:
+        if sites is not None and request.path.startswith("/sites"):
+            return await sites.answer(request)
+        return await applications.answer(request)
 
-    platform.gateway.answer = answer
+    platform.gateway.answer = handle_request
     applications.notes.send = platform.gateway.note
     return OfferedServices(
         judge=applications.judge,
-        judged=judged,
+        judged=protected,
         open=[applications.service],
         objects=objects,
         applications=applications,
         sites=sites,
         http=[
             *TokenEndpoint(applications.issuer).routes(),
-            *RpcEndpoint(judged, applications.judge, applications.judge.authenticate).routes(),
+            *RpcEndpoint(protected, applications.judge, applications.judge.authenticate).routes(),
         ],
     )
 
@@ -147,7 +150,7 @@ def offered(platform: Platform) -> OfferedServices:
 def _sites(
     platform: Platform, settings: SitesSettings, objects: ObjectStorage, copies: GivenUpCopies
 ) -> SitesService:
-    from gateway.cluster.storage.sites.service import SitesService  # for sites that have others
+    from gateway.cluster.storage.sites.service import SitesService  # only loaded if there are other sites
 
     sites = SitesService(
         settings,

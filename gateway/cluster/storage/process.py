@@ -1,4 +1,4 @@
-"""The storage platform's process: serves programs as the gateway's configuration says, until a signal."""
+"""The storage platform process, which serves applications as the gateway's configuration specifies."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.storage")
 
 DRAIN_PATH: Final = "/sites/drain"
-DRAINED: Final = "it is taken out of service: `gateway cluster drain --undo` has it serve programs again"
-TELL_S: Final = 2.0  # between two words to the gateway
-AGAIN_S: Final = 2.0  # until it is tried again to listen
-RENEW_S: Final = 24 * 3600.0  # between two looks at the certificate
+DRAINED: Final = "out of service: run `gateway cluster drain --undo` to serve applications again"
+TELL_S: Final = 2.0  # interval between status reports to the gateway
+AGAIN_S: Final = 2.0  # delay before retrying to listen
+RENEW_S: Final = 24 * 3600.0  # interval between certificate checks
 
 
 class StorageProcess:
-    """`run` it, once."""
+    """The storage platform process. Call `run` once."""
 
     def __init__(
         self,
@@ -60,7 +60,10 @@ class StorageProcess:
         clock: Clock,
         offer: Callable[[Platform], OfferedServices] = offered,
     ) -> None:
-        """`gateway`: its management socket. `files`: what this process keeps."""
+        """Initialise the process.
+
+        `gateway` is the gateway's management socket and `files` the data directory.
+        """
         self._files: Final = files
         self._clock: Final = clock
         self._offer: Final = offer
@@ -69,14 +72,14 @@ class StorageProcess:
         self._settings: StorageSettings | None = None
         self._changed: Final = asyncio.Event()
         self._drain: Final = Drain()
-        self._leaving: asyncio.TimerHandle | None = None  # when those are left alone who have not heard
+        self._leaving: asyncio.TimerHandle | None = None  # ends the redirection period of a drain
         self._is_stopping = False
         self._state = StorageState()
         self._tags: Final = TagFeed(gateway)
         self._gateway: Final = self._tags.link
 
     async def run(self) -> int:
-        """0 after a signal, and where the configuration wants no platform."""
+        """Serve until a stop signal arrives or `storage` is no longer configured, then return exit code 0."""
         on_stop_signal(self._stop)
         self._gateway.told_storage = self._told
         self._gateway.tell(self._state)
@@ -88,7 +91,7 @@ class StorageProcess:
                 settings = self._settings
                 if settings is not None and not self._is_stopping:
                     if not settings.listen:
-                        _log.info("the configuration of the gateway has no section `storage`")
+                        _log.info("the gateway's configuration has no `storage` section")
                         return 0
                     if self._drain.is_on:
                         self._state = StorageState(trouble=DRAINED)
@@ -111,7 +114,7 @@ class StorageProcess:
             self._changed.set()
 
     async def _serve(self, settings: StorageSettings) -> None:
-        """Until something is to be otherwise."""
+        """Serve with `settings` until they change, a drain takes effect or the process stops."""
         engine = open_engine(settings, self._clock)
         copy = StoreCopy(engine)
         try:
@@ -130,7 +133,9 @@ class StorageProcess:
                 )
                 offer = self._offer(platform)
                 self._gateway.answer = partial(self._answer, copy, self._gateway.answer)
-                names = tuple({one.descriptor.full_name: None for one in (*offer.judged, *offer.open)})
+                names = tuple(
+                    {service.descriptor.full_name: None for service in (*offer.judged, *offer.open)}
+                )
                 health = HealthService(engine, copy, names, self._drain)
                 if settings.etcd is not None or settings.nats is not None:
                     supervisor.spawn("probe of the store", partial(monitor_writes, health))
@@ -155,40 +160,45 @@ class StorageProcess:
             await engine.close()
 
     async def _answer(
-        self, copy: StoreCopy | None, others: Callable[[Ask], Awaitable[Reply]] | None, ask: Ask
+        self, copy: StoreCopy | None, others: Callable[[Ask], Awaitable[Reply]] | None, request: Ask
     ) -> Reply:
-        """What people want of this gateway alone, and what all others answer too."""
-        if ask.path != DRAIN_PATH:
+        """Handle a management request for draining, and pass any other request on to the
+        services' handler.
+        """
+        if request.path != DRAIN_PATH:
             if others is None:
-                return refuse(ask, 503, DRAINED)
-            return await others(ask)
-        if ask.method == "POST":
+                return refuse(request, 503, DRAINED)
+            return await others(request)
+        if request.method == "POST":
             try:
-                wanted = msgspec.json.decode(ask.body, type=DrainChange)
+                change = msgspec.json.decode(request.body, type=DrainChange)
             except DECODE_ERRORS as error:
-                return refuse(ask, 400, str(error))
-            if wanted.is_drained != self._drain.is_on:
-                self._begin_drain(copy) if wanted.is_drained else self._end_drain()
+                return refuse(request, 400, str(error))
+            if change.is_drained != self._drain.is_on:
+                self._begin_drain(copy) if change.is_drained else self._end_drain()
         view = DrainView(
             is_drained=self._drain.is_on, is_serving=copy is not None, elsewhere=tuple(self._drain.elsewhere)
         )
-        return Reply(ask.number, 200, msgspec.json.encode(view))
+        return Reply(request.number, 200, msgspec.json.encode(view))
 
     def _begin_drain(self, copy: StoreCopy | None) -> None:
         assert self._settings is not None
         self._drain.begin([] if copy is None else programs_elsewhere(copy, self._settings.member))
-        _log.warning("programs are sent to other gateways")
+        _log.warning("draining: redirecting applications to other gateways")
         self._leaving = asyncio.get_running_loop().call_later(MOVE_S, self._changed.set)
 
     def _end_drain(self) -> None:
         self._drain.end()
-        _log.info("programs are served here again")
+        _log.info("drain ended: serving applications again")
         if self._leaving is not None:
             self._leaving.cancel()
         self._changed.set()
 
     async def _listen(self, server: RpcServer, http: HttpServer, settings: StorageSettings) -> bool:
-        """False where something is to be otherwise before it could."""
+        """Start the listeners, retrying on errors.
+
+        Return False if a change or stop interrupts the attempts.
+        """
         while not self._changed.is_set():
             try:
                 certificate = await self._certificate(settings)
@@ -199,7 +209,7 @@ class StorageProcess:
             except (GatewayError, OSError) as error:
                 self._state = StorageState(settings.listen, trouble=str(error))
                 self._gateway.tell(self._state)
-                _log.error("programs cannot be served", extra={"reason": str(error)})
+                _log.error("cannot serve applications", extra={"reason": str(error)})
                 await wait_at_most(AGAIN_S, self._changed)
             else:
                 address = f"{settings.listen.rpartition(':')[0]}:{port}"
@@ -209,27 +219,29 @@ class StorageProcess:
         return False
 
     async def _certificate(self, settings: StorageSettings) -> ServerCertificate | None:
-        """That of the server, which follows whatever `_tls` has from now on."""
+        """Return the server certificate, which follows later renewals in `_tls`, or None without TLS."""
         if not (settings.has_tls or settings.has_http_tls):
             return None
-        found = ServerCertificate(await self._prepare_tls(settings))
+        certificate = ServerCertificate(await self._prepare_tls(settings))
 
         def replace() -> None:
             if self._tls.info is not None:
-                found.replace(self._tls.info)
+                certificate.replace(self._tls.info)
 
         self._tls.changed = replace
-        return found
+        return certificate
 
     async def _prepare_tls(self, settings: StorageSettings) -> CertificateInfo:
-        """The certificate that the settings want, made anew in time."""
+        """Install the certificate that the settings specify, renewing a generated one before it expires."""
         info = await self._tls.prepare(settings.names)
         if settings.certificate:
             return await self._tls.install(settings.certificate, settings.certificate_key)
         return await self._tls.remove_own() if info.is_own else info
 
     def _record(self, settings: StorageSettings) -> MemberRecord | None:
-        """Where other members reach this process; None where they do not."""
+        """Return the record with the address at which other members reach this process, or None if they
+        cannot.
+        """
         host, port = (
             settings.listen.rpartition(":")[0].strip("[]"),
             int(self._state.address.rpartition(":")[2]),
@@ -253,15 +265,17 @@ class StorageProcess:
         offer: OfferedServices,
         servers: tuple[RpcServer, HttpServer],
     ) -> None:
-        """The gateway, how it is: until something is to be otherwise."""
-        looked_s, unsuited = asyncio.get_running_loop().time(), ""
+        """Report the status to the gateway and renew the certificate, until the process must
+        restart or stop.
+        """
+        checked_s, certificate_error = asyncio.get_running_loop().time(), ""
         server, http = servers
         while not self._changed.is_set():
             loads = {"grpc": await server.sweep(), "http": http.load()}
             info = self._tls.info
             self._state = StorageState(
                 self._state.address,
-                trouble=copy.trouble or health.trouble or offer.objects.trouble or unsuited,
+                trouble=copy.trouble or health.trouble or offer.objects.trouble or certificate_error,
                 certificate_ends_ms=0 if info is None else info.ends_ms,
                 revision=copy.revision,
                 keys=len(copy),
@@ -275,24 +289,27 @@ class StorageProcess:
             )
             self._gateway.tell(self._state)
             await wait_at_most(TELL_S, self._changed)
-            is_due = asyncio.get_running_loop().time() - looked_s > RENEW_S
+            is_due = asyncio.get_running_loop().time() - checked_s > RENEW_S
             newest = self._settings or settings
             if info is not None and (is_due or newest != settings) and not self._changed.is_set():
-                settings, looked_s = newest, asyncio.get_running_loop().time()
-                unsuited = await self._renew(settings, offer)
+                settings, checked_s = newest, asyncio.get_running_loop().time()
+                certificate_error = await self._renew(settings, offer)
 
     async def _renew(self, settings: StorageSettings, offer: OfferedServices) -> str:
-        """The certificate, where it ends soon or the site has another one. Why that was not possible."""
+        """Renew the certificate if it expires soon or was replaced.
+
+        Return an error message, or an empty string.
+        """
         before = self._tls.info
         try:
             if await self._prepare_tls(settings) != before:
                 offer.objects.join(self._record(settings))
         except (NoCertificate, OSError) as error:
-            _log.error("the certificate cannot be renewed", extra={"reason": str(error)})
-            return f"the certificate cannot be renewed: {error}"
+            _log.error("cannot renew the certificate", extra={"reason": str(error)})
+            return f"cannot renew the certificate: {error}"
         return ""
 
 
 def _without_certificate(settings: StorageSettings) -> StorageSettings:
-    """What takes listening anew."""
+    """Return `settings` without the certificate, leaving those whose change requires new listeners."""
     return msgspec.structs.replace(settings, certificate=b"", certificate_key=b"")

@@ -1,4 +1,4 @@
-"""What the configuration says to the storage platform's process, with the files that it names read."""
+"""Settings for the storage process, built from the configuration and the files that it refers to."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from gateway.config.values import HostPort
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.core.errors import ConfigError
 
-COPIES: Final = 2  # of an object, where nothing else is said and there are as many members
+COPIES: Final = 2  # default number of copies of an object, if there are enough members
 
 
 def settings_of(site: Site, socket: Path) -> StorageSettings:
-    """For the process. Raises `ConfigError`. Blocks."""
+    """Return the settings for the storage process. Reads files, and so blocks. Raises `ConfigError`."""
     section, cluster = site.section(StorageSection), site.section(ClusterSection)
     assert section is not None
     assert cluster is not None  # see `gateway.config.load`
@@ -53,10 +53,10 @@ def settings_of(site: Site, socket: Path) -> StorageSettings:
     )
 
 
-def _sites_settings(own: str, spec: SitesSpec) -> SitesSettings:
+def _sites_settings(site_name: str, spec: SitesSpec) -> SitesSettings:
     section = spec.section
     return SitesSettings(
-        own=own,
+        own=site_name,
         listen=str(section.listen),
         said=spec.said,
         ca=_read(section.ca),
@@ -103,7 +103,7 @@ def _secret(file: str | None) -> str:
     try:
         return _read(file).decode().rstrip("\r\n")
     except UnicodeDecodeError:
-        raise ConfigError(f"{file}: found other bytes than text, expected UTF-8") from None
+        raise ConfigError(f"{file}: found binary data, expected UTF-8 text") from None
 
 
 def _has_tls(section: StorageSection, address: HostPort) -> bool:

@@ -1,4 +1,4 @@
-"""Queries by labels: from the request to SQL on the index, and a page of what is found. Blocking."""
+"""Label queries: translate a request into SQL on the index and return a page of results. All calls block."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ CONDITIONS_MAX: Final = 64
 DEPTH_MAX: Final = 16
 SORT_KEYS_MAX: Final = 4
 # Limit (Storage platform): SQLite steps for one query.
-# Beyond: The query is refused. Narrow its range of keys.
-STEPS_MAX: Final = 100_000_000  # of SQLite's machine: about two seconds of a small computer
-UNREADABLE_MAX: Final = 10_000  # entries that the application may not see, in the work for one page
-_STEPS: Final = 10_000  # between two looks at the limit
+# Beyond: The query is rejected. Narrow its range of keys.
+STEPS_MAX: Final = 100_000_000  # SQLite VM steps: about two seconds on a small computer
+UNREADABLE_MAX: Final = 10_000  # maximum number of entries skipped per page for lack of read permission
+_STEPS: Final = 10_000  # steps between checks of the limit
 
 Scalar: TypeAlias = int | float | bytes
 _C: Final = storage_service_pb2
@@ -47,15 +47,15 @@ _POSITION: Final = msgspec.msgpack.Decoder(tuple[Scalar, ...])
 
 
 class FoundEntry(msgspec.Struct, frozen=True):
-    """An entry as the store has it."""
+    """A query result: an entry in its stored form."""
 
     key: bytes
     item: Item
-    details: bytes  # `Details` as MessagePack, empty where there are none
+    details: bytes  # `Details` as MessagePack; empty if there are none
 
 
 class Page(msgspec.Struct, frozen=True):
-    """`revision`: up to which the index knew the store."""
+    """One page of query results. `revision` is the store revision that the index had reached."""
 
     entries: tuple[FoundEntry, ...]
     revision: int
@@ -63,21 +63,21 @@ class Page(msgspec.Struct, frozen=True):
 
 
 class _Column(msgspec.Struct, frozen=True):
-    """By which entries are sorted."""
+    """A column in the sort order."""
 
     sql: str
     descending: bool = False
 
 
 class Query:
-    """One request, worked out. Raises `Failure`.
+    """A query request compiled to SQL. Raises `Failure` if the request is invalid.
 
-    Texts of the request are only ever parameters of a statement, never a part of it.
+    Strings from the request are only passed as parameters, never as part of the statement.
     """
 
     def __init__(self, request: storage_service_pb2.QueryRequest) -> None:
         self._conditions = 0
-        self._joined: list[str] = []  # names of labels by which entries are sorted
+        self._joined: list[str] = []  # names of the labels to sort by
         self._identity: Final = _identity(request)
         self.page_size: Final = page_size_of(request.page_size)
         self._where = "e.key>=? AND e.key<?"
@@ -91,8 +91,8 @@ class Query:
         self._columns = [
             *(
                 column
-                for number, one in enumerate(request.sort)
-                for column in self._sort(one, f"sort[{number}]")
+                for number, sort_key in enumerate(request.sort)
+                for column in self._sort(sort_key, f"sort[{number}]")
             ),
             _Column("e.key"),
         ]
@@ -102,7 +102,10 @@ class Query:
     def run(
         self, database: sqlite3.Connection, *, may_read: Callable[[bytes], bool], steps_max: int = STEPS_MAX
     ) -> Page:
-        """`database`: a reader. Raises `sqlite3.Error`, and `Failure` where it takes too long."""
+        """Run the query on a read-only connection and return one page.
+
+        Raises `sqlite3.Error`, or `Failure` if the query takes too long.
+        """
         steps = 0
 
         def is_too_long() -> bool:
@@ -114,14 +117,14 @@ class Query:
         try:
             database.execute("BEGIN")
             (revision,) = database.execute("SELECT revision FROM state").fetchone()
-            found, token = self._page(database.execute(*self.statement()), may_read)
-            return Page(tuple(found), revision, token)
+            entries, token = self._page(database.execute(*self.statement()), may_read)
+            return Page(tuple(entries), revision, token)
         except sqlite3.OperationalError as error:
             if error.sqlite_errorcode != sqlite3.SQLITE_INTERRUPT:
                 raise
             raise invalid(
-                "filter", "more entries than can be looked at in one query",
-                "a narrower range of keys, or a condition that fewer entries meet",
+                "filter", "more entries than one query can scan",
+                "a narrower range of keys, or a more selective condition",
             ) from error  # fmt: skip
         finally:
             if database.in_transaction:
@@ -129,7 +132,7 @@ class Query:
             database.set_progress_handler(None, 0)
 
     def statement(self) -> tuple[str, list[Scalar | str]]:
-        """SQL and its parameters."""
+        """Return the SQL statement and its parameters."""
         joins = "".join(
             f" LEFT JOIN labels AS s{number} ON s{number}.entry=e.id AND s{number}.name=?"
             for number in range(len(self._joined))
@@ -137,30 +140,33 @@ class Query:
         columns = ", ".join(column.sql for column in self._columns)
         order = ", ".join(f"{column.sql}{' DESC' * column.descending}" for column in self._columns)
         sql = (
-            f"SELECT e.value, e.created, e.revision, e.lease, e.details, {columns} FROM entries AS e{joins}"  # noqa: S608 - ours
+            # ours
+            f"SELECT e.value, e.created, e.revision, e.lease, e.details, {columns} FROM entries AS "
+            f"e{joins}"  # noqa: S608
             f" WHERE e.is_old=0 AND {self._where} ORDER BY {order}"
         )
         return sql, [*self._joined, *self._values]
 
     def _page(self, rows: Iterator[Any], may_read: Callable[[bytes], bool]) -> tuple[list[FoundEntry], str]:
-        found: list[FoundEntry] = []
+        entries: list[FoundEntry] = []
         size = unreadable = 0
-        position: tuple[Scalar, ...] = ()  # of the last entry that was looked at
+        position: tuple[Scalar, ...] = ()  # sort position of the last entry scanned
         for value, created, revision, lease, details, *columns in rows:
             is_readable = may_read(columns[-1])
-            if is_readable and (len(found) == self.page_size or size > PAGE_BYTES):
-                return found, self._token(position)
+            if is_readable and (len(entries) == self.page_size or size > PAGE_BYTES):
+                return entries, self._token(position)
             if unreadable == UNREADABLE_MAX:
-                return found, self._token(position)
+                return entries, self._token(position)
             position = tuple(columns)
             if is_readable:
-                found.append(FoundEntry(columns[-1], Item(value, created, revision, lease), details))
+                entries.append(FoundEntry(columns[-1], Item(value, created, revision, lease), details))
                 size += len(columns[-1]) + len(value) + len(details)
             else:
                 unreadable += 1
-        return found, ""
+        return entries, ""
 
-    # Where a page ends, the next one begins behind its last entry, whatever was written meanwhile
+    # Pagination: the next page starts after the last entry of the previous one, regardless of concurrent
+    # writes
 
     def _token(self, position: tuple[Scalar, ...]) -> str:
         data = msgspec.msgpack.encode(position)
@@ -177,18 +183,18 @@ class Query:
         except (ValueError, msgspec.MsgspecError):
             is_ours = False
         if not is_ours:
-            raise invalid("page_token", repr(token[:40]), "the token that came with a page of this query")
-        ways: list[str] = []
+            raise invalid("page_token", repr(token[:40]), "a token returned with a page of this query")
+        alternatives: list[str] = []
         for number, column in enumerate(self._columns):
             same = "".join(f"{before.sql}=? AND " for before in self._columns[:number])
-            ways.append(f"({same}{column.sql}{'<' if column.descending else '>'}?)")
+            alternatives.append(f"({same}{column.sql}{'<' if column.descending else '>'}?)")
             self._values += position[: number + 1]
-        self._where += f" AND ({' OR '.join(ways)})"
+        self._where += f" AND ({' OR '.join(alternatives)})"
 
-    # The parts of a request
+    # Translating the request
 
     def _sort(self, key: storage_service_pb2.SortKey, field: str) -> list[_Column]:
-        """Entries without the label come last, whichever way it is sorted."""
+        """Return the sort columns for `key`. Entries without the label come last in either direction."""
         if key.label in _FIELDS:
             sql = _FIELDS[key.label][0]
             is_there = key.label in {"@key", "@size"}
@@ -204,19 +210,19 @@ class Query:
         ]
 
     def _filter(
-        self, one: storage_service_pb2.Filter, field: str, *, depth: int
+        self, query_filter: storage_service_pb2.Filter, field: str, *, depth: int
     ) -> tuple[str, list[Scalar | str]]:
         if depth > DEPTH_MAX:
             raise invalid(field, f"a filter {depth} levels deep", f"at most {DEPTH_MAX}")
-        kind = one.WhichOneof("kind")
+        kind = query_filter.WhichOneof("kind")
         if kind is None:
             raise invalid(field, "an empty filter", "one of label, all, any, not")
         if kind == "label":
-            return self._condition(one.label, f"{field}.label")
+            return self._condition(query_filter.label, f"{field}.label")
         if kind == "not":
-            sql, values = self._filter(getattr(one, "not"), f"{field}.not", depth=depth + 1)
+            sql, values = self._filter(getattr(query_filter, "not"), f"{field}.not", depth=depth + 1)
             return f"NOT {sql}", values
-        filters = getattr(one, kind).filters
+        filters = getattr(query_filter, kind).filters
         if not filters:
             raise invalid(f"{field}.{kind}.filters", "none", "at least one")
         parts = [
@@ -227,17 +233,17 @@ class Query:
         return f"({joined})", [value for _, values in parts for value in values]
 
     def _condition(
-        self, one: storage_service_pb2.LabelCondition, field: str
+        self, condition: storage_service_pb2.LabelCondition, field: str
     ) -> tuple[str, list[Scalar | str]]:
         self._conditions += 1
         if self._conditions > CONDITIONS_MAX:
             raise invalid("filter", f"more than {CONDITIONS_MAX} conditions", f"at most {CONDITIONS_MAX}")
-        name = _label(one.label, f"{field}.label")
-        kind, test, values = _test(one, field)
+        name = _label(condition.label, f"{field}.label")
+        kind, test, values = _test(condition, field)
         if name in _FIELDS:
-            sql, wanted, expected = _FIELDS[name]
-            if kind not in {None, wanted}:
-                raise invalid(f"{field}.value", f"another kind of value for {name}", expected)
+            sql, expected_kind, expected = _FIELDS[name]
+            if kind not in {None, expected_kind}:
+                raise invalid(f"{field}.value", f"the wrong type of value for {name}", expected)
             tests = " AND ".join(f"{sql}{part}" for part in test) or f"{sql} IS NOT NULL"
             return f"({sql} IS NOT NULL AND {tests})", list(values)
         tests = "".join(f" AND value{part}" for part in test)
@@ -249,36 +255,40 @@ class Query:
 
 
 def _test(
-    one: storage_service_pb2.LabelCondition, field: str
+    condition: storage_service_pb2.LabelCondition, field: str
 ) -> tuple[int | None, tuple[str, ...], tuple[Scalar, ...]]:
-    """What a value has to be: its kind, comparisons, and what it is compared with."""
-    if one.comparison == _C.COMPARISON_EXISTS:
-        if one.HasField("value"):
+    """Return the value type, SQL comparisons and operands of a label condition."""
+    if condition.comparison == _C.COMPARISON_EXISTS:
+        if condition.HasField("value"):
             raise invalid(f"{field}.value", "a value", "none with COMPARISON_EXISTS")
         return None, (), ()
-    value = label_value(one.value, f"{field}.value")
-    kind, wanted = column_of(value)
-    if one.comparison == _C.COMPARISON_PREFIX:
-        if kind != TEXT or not isinstance(wanted, bytes):
+    value = label_value(condition.value, f"{field}.value")
+    kind, operand = column_of(value)
+    if condition.comparison == _C.COMPARISON_PREFIX:
+        if kind != TEXT or not isinstance(operand, bytes):
             raise invalid(f"{field}.value", repr(value), "a text with COMPARISON_PREFIX")
-        return kind, ((">=?", "<?") if wanted else (">=?",)), ((wanted, end_of(wanted)) if wanted else (b"",))
-    operator = _OPERATORS.get(one.comparison)
+        return (
+            kind,
+            ((">=?", "<?") if operand else (">=?",)),
+            ((operand, end_of(operand)) if operand else (b"",)),
+        )
+    operator = _OPERATORS.get(condition.comparison)
     if operator is None:
-        raise invalid(f"{field}.comparison", str(one.comparison), "one of enum Comparison")
-    return kind, (f"{operator}?",), (wanted,)
+        raise invalid(f"{field}.comparison", str(condition.comparison), "one of enum Comparison")
+    return kind, (f"{operator}?",), (operand,)
 
 
 def label_value(value: entry_pb2.LabelValue, field: str) -> LabelValue:
-    """As a label is kept. Raises `Failure`."""
+    """Convert a label value to its stored form. Raise `Failure` if it is invalid."""
     kind = value.WhichOneof("kind")
     if kind is None:
         raise invalid(field, "no value", "one of text, integer, number, truth, time")
     if kind == "time":
         return Time(value.time.seconds * 1_000_000_000 + value.time.nanos)
-    found: LabelValue = getattr(value, kind)
-    if isinstance(found, float) and math.isnan(found):
+    converted: LabelValue = getattr(value, kind)
+    if isinstance(converted, float) and math.isnan(converted):
         raise invalid(field, "NaN", "a number")
-    return found
+    return converted
 
 
 def _label(name: str, field: str) -> str:
@@ -290,10 +300,10 @@ def _label(name: str, field: str) -> str:
 
 
 def _identity(request: storage_service_pb2.QueryRequest) -> bytes:
-    """What a query asks, whichever page of it."""
-    asked = storage_service_pb2.QueryRequest()
-    asked.CopyFrom(request)
+    """Return the serialised query without its paging fields, which identifies it across pages."""
+    stripped = storage_service_pb2.QueryRequest()
+    stripped.CopyFrom(request)
     for name in ("page_size", "page_token", "min_revision"):
-        asked.ClearField(name)
-    found: bytes = asked.SerializeToString(deterministic=True)
-    return found
+        stripped.ClearField(name)
+    serialised: bytes = stripped.SerializeToString(deterministic=True)
+    return serialised

@@ -1,4 +1,4 @@
-"""Query of `StorageService` in the schema: entries by their labels, from this member's index."""
+"""The `Query` method of the gRPC `StorageService`: finds entries by label in this member's index."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from gateway.cluster.storage.given_up_copies import GivenUpCopies
 from gateway.cluster.storage.indexer import Indexer
 from gateway.cluster.storage.queries import Query
 
-WAIT_S: Final = 10.0  # for the index, where the client has no deadline of its own
+WAIT_S: Final = 10.0  # maximum wait for the index; a client's deadline can shorten it
 _details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 class QueryService:
-    """Beside `StorageService`, which has the other methods."""
+    """Implements the `Query` method. `StorageService` implements the other methods."""
 
     descriptor: Final = messages.DESCRIPTOR.services_by_name["StorageService"]
 
@@ -31,7 +31,7 @@ class QueryService:
         self._indexer: Final = indexer
 
     async def Query(self, request: messages.QueryRequest, call: Call) -> messages.QueryResponse:  # noqa: N802
-        """As in the schema."""
+        """Return one page of the entries that match a label query."""
         query = Query(request)
         min_revision = request.min_revision
         if self._given_up is not None:
@@ -45,7 +45,7 @@ class QueryService:
             if self._indexer.revision < 0:
                 text = "there is no index yet"
             elif self._indexer.is_outdated:
-                text = "the index is being rebuilt, because the store was restored or read again"
+                text = "the index is being rebuilt because the store was restored or reloaded"
             else:
                 text = f"the index is at revision {self._indexer.revision}, expected {min_revision}"
             raise Failure(
@@ -55,8 +55,8 @@ class QueryService:
         page = await self._indexer.query(query, may_read=lambda key: may_read(key.decode()))
         return messages.QueryResponse(
             entries=[
-                entry_of(one.key.decode(), one.item, _details(one.details) if one.details else None)
-                for one in page.entries
+                entry_of(entry.key.decode(), entry.item, _details(entry.details) if entry.details else None)
+                for entry in page.entries
             ],
             next_page_token=page.next_page_token,
             revision=page.revision,

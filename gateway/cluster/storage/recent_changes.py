@@ -15,7 +15,7 @@ from gateway.cluster.storage.engine import Compacted, Engine, Update
 from gateway.cluster.wire.changes import end_of
 
 REPLAY_REVISIONS: Final = 20_000  # how far back the replay starts
-REPLAY_BYTES: Final = 8 << 20  # of keys and values that are kept, as in the cluster's own store
+REPLAY_BYTES: Final = 8 << 20  # size of the keys and values retained, as in the embedded store
 
 
 async def replay(
@@ -30,9 +30,9 @@ async def replay(
     while True:
         if oldest > applied + 1 and upto > applied:
             raise Compacted(applied + 1, oldest)
-        kept: deque[Update] = deque()
+        retained: deque[Update] = deque()
         if oldest > upto:
-            return upto + 1, kept
+            return upto + 1, retained
         size, start = 0, oldest
         try:
             async with aclosing(engine.watch(b"\x00", end_of(b""), from_revision=start)) as updates:
@@ -41,14 +41,14 @@ async def replay(
                         if update.revision > applied:
                             apply(update)
                             applied = update.revision
-                        kept.append(update)
+                        retained.append(update)
                         size += _size_of(update)
-                        while size > REPLAY_BYTES and len(kept) > 1:
-                            dropped = kept.popleft()
+                        while size > REPLAY_BYTES and len(retained) > 1:
+                            dropped = retained.popleft()
                             size -= _size_of(dropped)
                             oldest = dropped.revision + 1
                     if update.revision >= upto:
-                        return oldest, kept
+                        return oldest, retained
         except Compacted as error:
             if error.oldest <= start:
                 raise

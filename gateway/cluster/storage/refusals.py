@@ -1,4 +1,4 @@
-"""Refusals to people who ask through the gateway."""
+"""Error replies to management requests that the gateway forwards."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ from gateway.api.management.wire import Ask, Reply
 from gateway.api.request import Refused
 
 
-def refuse(ask: Ask, code: int, detail: str) -> Reply:
-    """What was wrong and what to do, as the gateway and the console expect it."""
-    found = Refused(code, detail).answer()
-    return Reply(ask.number, found.code, found.body, found.content_type)
+def refuse(request: Ask, code: int, detail: str) -> Reply:
+    """Return an error reply with a status code and detail text, in the format that the gateway and console
+    expect.
+    """
+    response = Refused(code, detail).answer()
+    return Reply(request.number, response.code, response.body, response.content_type)

@@ -8,16 +8,16 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_COMPACTED
 
 
 def may_be_replaced(copy: StoreCopy, from_revision: int) -> bool:
-    """Return whether the client's last revision may be one of a store that was restored since."""
+    """Return whether the client's last revision may belong to a store that a restore has since replaced."""
     return 0 < from_revision - 1 <= copy.replaced_upto
 
 
 def check_resume(copy: StoreCopy, from_revision: int) -> None:
-    """Raise a COMPACTED `Failure` if the client may hold keys of the store as it was before a restore.
+    """Raise a COMPACTED `Failure` if the client may hold keys from before a restore.
 
-    Until the restored store has passed the old revision, a client that has just listed the keys also names a
-    repeated revision. Refusing it would make it list forever, so that range is accepted for so long. Call
-    this again for each update: such a watch then ends as soon as a new listing is unambiguous.
+    Until the restored store passes the old revision, a client that has just listed the keys also sends a
+    repeated revision. Rejecting it would make it list forever, so that range is accepted until then. Call
+    this again for each update, so that such a watch ends as soon as a new listing is unambiguous.
     """
     if not may_be_replaced(copy, from_revision):
         return

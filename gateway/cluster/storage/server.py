@@ -1,4 +1,4 @@
-"""The gRPC server: all services behind one judge, with health and reflection, which anybody may ask."""
+"""The gRPC server. All services share one authoriser, except public ones such as health and reflection."""
 
 from __future__ import annotations
 
@@ -46,20 +46,20 @@ OPEN_CALLS_MAX: Final = 1000
 # Beyond: `RESOURCE_EXHAUSTED`.
 PEER_OPEN_CALLS_MAX: Final = 250
 # Limit (Storage platform): gRPC connections. The listener is full at seven eighths of this.
-# Beyond: New ones are refused. A full listener closes those that never made a valid call, every 2 s.
+# Beyond: New connections are refused. Every 2 s, a full listener closes those that never made a valid call.
 CONNECTIONS_MAX: Final = 8192  # half of the service's file descriptors
-STOP_S: Final = 2.0  # for calls under way
+STOP_S: Final = 2.0  # grace period for calls in progress
 OPTIONS: Final = MappingProxyType(
     {
         "grpc.max_receive_message_length": RECEIVED_BYTES,
         "grpc.max_send_message_length": MESSAGE_BYTES_MAX,
-        "grpc.so_reuseport": 0,  # else two servers share a port, and nobody notices
+        "grpc.so_reuseport": 0,  # otherwise two servers could silently share a port
         "grpc.max_allowed_incoming_connections": CONNECTIONS_MAX,
-        "grpc.server_handshake_timeout_ms": 20_000,  # closes silent connections
-        "grpc.max_connection_idle_ms": 600_000,  # without a call; a client reconnects at its next one
-        "grpc.keepalive_time_ms": 20_000,  # clients that vanished are noticed
+        "grpc.server_handshake_timeout_ms": 20_000,  # closes connections that send nothing
+        "grpc.max_connection_idle_ms": 600_000,  # time without a call; the client reconnects for its next one
+        "grpc.keepalive_time_ms": 20_000,  # detects dead clients
         "grpc.keepalive_timeout_ms": 10_000,
-        "grpc.http2.min_ping_interval_without_data_ms": 5_000,  # what clients may do
+        "grpc.http2.min_ping_interval_without_data_ms": 5_000,  # how often clients may ping
         "grpc.keepalive_permit_without_calls": 1,
         "grpc.http2.max_ping_strikes": 0,
     }
@@ -67,7 +67,7 @@ OPTIONS: Final = MappingProxyType(
 
 
 class _Anybody:
-    """Admits calls that need no token, but not so many that they use up `CALLS_MAX`."""
+    """Admits calls that need no token, limited so that they cannot use up `CALLS_MAX`."""
 
     name: Final = "anybody"
     quota_bytes: Final = 0
@@ -76,7 +76,7 @@ class _Anybody:
         self._calls: Final = ConnectionTable[object](OPEN_CALLS_MAX, peer_connections_max=PEER_OPEN_CALLS_MAX)
 
     def may_read(self, _key: str) -> bool:
-        """Nothing."""
+        """Return False: anonymous callers may read nothing."""
         return False
 
     may_read_tag = may_read
@@ -85,8 +85,8 @@ class _Anybody:
         """As `Judge.admit`."""
         task, now_ns = asyncio.current_task(), time.monotonic_ns()
         assert task is not None
-        if refusal := self._calls.admit(task, _host_of(context), now_ns).refusal:
-            raise Failure(REASON_FULL, f"too many calls without a token are in progress: {refusal}")
+        if rejection := self._calls.admit(task, _host_of(context), now_ns).refusal:
+            raise Failure(REASON_FULL, f"too many calls without a token are in progress: {rejection}")
         self._calls.update(task, Phase.ANSWERING, now_ns)
         task.add_done_callback(self._calls.remove)
         return self
@@ -94,7 +94,7 @@ class _Anybody:
     def judge(self, _method: str, _request: Any, _application: object, _context: Context) -> None:
         """As `Judge.judge`."""
 
-    def readmit(self, _method: str, _request: Any, _application: object, _answer: Any) -> float:
+    def readmit(self, _method: str, _request: Any, _application: object, _response: Any) -> float:
         """As `Judge.readmit`."""
         return 0.0
 
@@ -102,11 +102,11 @@ class _Anybody:
 class _MarkingJudge:
     """Reports the connection of each admitted call to the listener policy."""
 
-    def __init__(self, judge: Judge, connections: GrpcConnections) -> None:
-        self._judge: Final = judge
+    def __init__(self, authoriser: Judge, connections: GrpcConnections) -> None:
+        self._judge: Final = authoriser
         self._connections: Final = connections
-        self.judge: Final = judge.judge
-        self.readmit: Final = judge.readmit
+        self.judge: Final = authoriser.judge
+        self.readmit: Final = authoriser.readmit
 
     def admit(self, method: str, request: Any, context: Context) -> Application:
         """As `Judge.admit`."""
@@ -116,7 +116,9 @@ class _MarkingJudge:
 
 
 class _MarkingHandler:
-    """Does the same for the successful unary calls of a handler that authenticates its callers itself."""
+    """Reports the connection of each successful unary call, for a handler that authenticates
+    its own callers.
+    """
 
     def __init__(self, handler: Any, connections: GrpcConnections) -> None:
         self._handler: Final = handler
@@ -139,7 +141,7 @@ class _MarkingHandler:
 
 
 class RpcServer:
-    """`start` it, then `stop`."""
+    """The storage platform's gRPC server. Call `start`, and later `stop`."""
 
     def __init__(
         self,
@@ -150,9 +152,9 @@ class RpcServer:
         handlers: Sequence[Any] = (),
         authenticate: Authenticate | None = None,
     ) -> None:
-        """`open_services`: those that anybody may call, without `judge`.
+        """Create the server. `open_services` are public and bypass `judge`.
 
-        `handlers`: of gRPC, for what is not in the schema. They judge who calls themselves.
+        `handlers` are raw gRPC handlers for methods outside the schema; they authorise their own callers.
         `authenticate` is called before a large request for one of `services` is parsed.
         """
         self._peer_log: Final = PeerLog()
@@ -164,14 +166,17 @@ class RpcServer:
         self._server.add_generic_rpc_handlers(marking)
         names = [*REFLECTION]
         judge = _MarkingJudge(judge, self._connections)
-        anybody = _MarkingJudge(_Anybody(), self._connections)
+        anonymous = _MarkingJudge(_Anybody(), self._connections)
         judged_parser = partial(RequestParser, authenticate=authenticate, malformed=self._log_malformed)
         open_parser = partial(RequestParser, authenticate=refuse_large, malformed=self._log_malformed)
-        for group, by, parser_of in ((services, judge, judged_parser), (open_services, anybody, open_parser)):
+        for group, by, parser_of in (
+            (services, judge, judged_parser),
+            (open_services, anonymous, open_parser),
+        ):
             for descriptor in _descriptors(group):
                 self._server.add_generic_rpc_handlers((handler_of(group, descriptor, by, parser_of),))
                 names.append(descriptor.full_name)
-        self._server.add_generic_rpc_handlers(_reflection(names, anybody, open_parser))
+        self._server.add_generic_rpc_handlers(_reflection(names, anonymous, open_parser))
 
     def _log_malformed(self, context: Context) -> None:
         host = _host_of(context)
@@ -179,40 +184,43 @@ class RpcServer:
             _log.warning("a request is not valid protobuf (logged once for this peer)", extra={"peer": host})
 
     async def start(self, address: str, credentials: grpc.ServerCredentials | None = None) -> int:
-        """Listen at `host:port`; the port. Raises `GatewayError` where that is taken."""
+        """Listen on `host:port` and return the port. Raise `GatewayError` if it cannot be bound."""
         try:
             if credentials is None:
                 port = self._server.add_insecure_port(address)
             else:
                 port = self._server.add_secure_port(address, credentials)
         except RuntimeError as error:
-            raise GatewayError(f"cannot listen on {address}: is the port taken? ({error})") from error
+            raise GatewayError(f"cannot listen on {address}: is the port in use? ({error})") from error
         await self._server.start()
         self._port = port
         return port
 
     async def sweep(self) -> ListenerLoad:
-        """Apply the listener policy, and return how full the listener is. Call it every few seconds."""
+        """Apply the listener policy and return the listener's load. Call it every few seconds."""
         await self._connections.sweep(self._port)
         return self._connections.load()
 
     async def stop(self, within_s: float = STOP_S) -> None:
-        """Take no more calls, and end those that are under way after that time."""
+        """Stop accepting calls, and cancel those still in progress after `within_s` seconds."""
         await self._server.stop(within_s)
 
 
 def _reflection(
-    names: Sequence[str], judge: Judge, parser_of: Callable[[Descriptor], RequestParser]
+    names: Sequence[str], authoriser: Judge, parser_of: Callable[[Descriptor], RequestParser]
 ) -> tuple[grpc.GenericRpcHandler[Any, Any], ...]:
-    """What the server says of itself. Both versions have the same messages; tools ask for either."""
-    servicer = reflection.aio.ReflectionServicer(names)  # type: ignore[attr-defined]  # its stubs lack it
+    """Return the server reflection handlers.
+
+    Tools use either protocol version; both have the same messages.
+    """
+    servicer = reflection.aio.ReflectionServicer(names)  # type: ignore[attr-defined]  # not in the stubs
 
     async def describe(requests: AsyncIterator[Any], call: Call) -> AsyncIterator[Any]:
         async for response in servicer.ServerReflectionInfo(requests, call.context):
             yield response
 
     (method,) = reflection_pb2.DESCRIPTOR.services_by_name["ServerReflection"].methods
-    handler = method_handler(method, describe, judge, parser_of(method.input_type))
+    handler = method_handler(method, describe, authoriser, parser_of(method.input_type))
     return tuple(
         grpc.method_handlers_generic_handler(service, {"ServerReflectionInfo": handler})
         for service in REFLECTION
@@ -225,8 +233,8 @@ def _host_of(context: Context) -> str:
 
 
 def _descriptors(services: Sequence[RpcService]) -> list[ServiceDescriptor]:
-    found: list[ServiceDescriptor] = []
+    descriptors: list[ServiceDescriptor] = []
     for service in services:
-        if service.descriptor not in found:
-            found.append(service.descriptor)
-    return found
+        if service.descriptor not in descriptors:
+            descriptors.append(service.descriptor)
+    return descriptors

@@ -1,4 +1,4 @@
-"""The certificate that the gRPC server shows. A new one is for new connections."""
+"""The gRPC server's replaceable TLS certificate. A new one applies to new connections only."""
 
 from __future__ import annotations
 
@@ -11,27 +11,29 @@ from gateway.api.certificates import CertificateInfo
 
 
 class ServerCertificate:
-    """`credentials` are for the server, `replace` at any time."""
+    """Provides the server's `credentials`, whose certificate can be changed at any time with `replace`."""
 
     def __init__(self, info: CertificateInfo) -> None:
         self._next: grpc.ServerCertificateConfiguration | None = None
         self.credentials: Final = grpc.dynamic_ssl_server_credentials(
             _read(info),
-            self._take,  # type: ignore[arg-type]  # the stubs do not know of None: as before
+            self._take,  # type: ignore[arg-type]  # the stubs do not allow None (unchanged)
         )
 
     def replace(self, info: CertificateInfo) -> None:
-        """From now on this one."""
+        """Use the certificate in `info` for new connections."""
         self._next = _read(info)
 
     def _take(self) -> grpc.ServerCertificateConfiguration | None:
-        """Asked by gRPC before each handshake, in a thread of its own. None: as before."""
-        found, self._next = self._next, None
-        return found
+        """Return the new certificate, or None if unchanged. gRPC calls this on its own thread before each
+        handshake.
+        """
+        configuration, self._next = self._next, None
+        return configuration
 
 
 def _read(info: CertificateInfo) -> grpc.ServerCertificateConfiguration:
-    """GRPC reads no files itself."""
+    """Read the certificate and key files, which gRPC does not do itself."""
     return grpc.ssl_server_certificate_configuration(
         [(Path(info.key_file).read_bytes(), Path(info.file).read_bytes())]
     )

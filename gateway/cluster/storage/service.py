@@ -1,6 +1,7 @@
-"""The gateway's side of the storage platform, which is a process of its own.
+"""The gateway's side of the storage platform, which runs as a separate process.
 
-It gets its settings over the management socket, and the store over a socket of the cluster's member.
+That process gets its settings over the management socket, and accesses the store over a socket of the cluster
+member.
 """
 
 from __future__ import annotations
@@ -56,44 +57,46 @@ from gateway.pipeline.translate.payload import rfc3339
 
 _log = logging.getLogger("gateway.storage")
 
-MODE: Final = 0o666  # whoever connects is judged by who he is
+MODE: Final = 0o666  # any user may connect; the peer's credentials are then checked
 BACKLOG: Final = 16
-PATIENCE_NS: Final = 30_000_000_000  # after a start, before it is missed
-ANSWER_S: Final = 40.0  # a store without a majority says so after 30
-NOT_RUNNING: Final = "its process does not run: `systemctl status edge-gateway-storage`, or `gateway storage`"
+PATIENCE_NS: Final = 30_000_000_000  # time without a report before the process counts as missing or hung
+ANSWER_S: Final = 40.0  # request timeout; a store without a majority reports that after 30 s
+NOT_RUNNING: Final = (
+    "its process is not running: check `systemctl status edge-gateway-storage`, or run `gateway storage`"
+)
 HUNG: Final = "its process has stopped responding: `systemctl restart edge-gateway-storage`"
 
 
 class ObjectView(msgspec.Struct, frozen=True, kw_only=True):
-    """Chunks of objects: on this member's disk, and since its process started."""
+    """Object chunk statistics: those on this member's disk, and events since its process started."""
 
     chunks: int
-    damaged: int  # the disk gave back other bytes
+    damaged: int  # chunks found corrupt on disk
     mended: int
-    lost: int  # that no member has any more
+    lost: int  # chunks that no member has
 
 
 class StorageView(msgspec.Struct, frozen=True, kw_only=True):
-    """`services.storage` of `/v1/status`."""
+    """The status of the storage platform: `services.storage` in `/v1/status`."""
 
-    address: str  # where programs call
+    address: str  # address for applications
     keys: int
     revision: int
-    watches: int  # of applications, and of the process itself
+    watches: int  # watches of applications and of the process itself
     objects: ObjectView
     trouble: str = ""
-    sites: SitesState | None = None  # others, as the gateway sees them that speaks for this one
+    sites: SitesState | None = None  # the other sites, as seen by this site's agent
 
 
 class Listener(Protocol):
-    """A storage process at the management socket."""
+    """A storage process connected to the management socket."""
 
     def send(self, message: StorageSettings) -> None:
-        """Nothing happens where it has gone."""
+        """Send the settings to the process. Do nothing if it has disconnected."""
         ...
 
     async def ask(self, method: str, path: str, *, body: bytes, by: str, within_s: float) -> Reply:
-        """What it answers. Raises `LinkError`."""
+        """Send a request to the process and return its reply. Raises `LinkError`."""
         ...
 
 
@@ -102,7 +105,7 @@ StorageSetup: TypeAlias = tuple[Site, tuple[str, ...]]
 
 
 class StorageAccess(Service[StorageSetup]):
-    """Opens the store for the process, and tells how that is."""
+    """The `storage` service: gives the storage process access to the store and reports its status."""
 
     def __init__(
         self,
@@ -114,9 +117,12 @@ class StorageAccess(Service[StorageSetup]):
         launch: Launch,
         audit: AccessAudit,
     ) -> None:
-        """`socket`: where to offer the store. `member()`: the service `cluster`."""
+        """Initialise the service.
+
+        `socket` is where the store is offered. `member()` returns the `cluster` service.
+        """
         self._audit: Final = audit
-        self._unwritten = ""  # why the audit cannot be written
+        self._unwritten = ""  # why the audit log cannot be written
         self._socket: Final = socket
         self._member: Final = member
         self._run_in_thread: Final = run_in_thread
@@ -127,10 +133,13 @@ class StorageAccess(Service[StorageSetup]):
         self._processes: Final[dict[Listener, StorageState]] = {}
         self._site_progress: Final = SiteProgress()
         self._heard_ns = 0  # when a process last reported its state
-        self._missed_ns = 0  # since when there is none
+        self._missed_ns = 0  # time since which no process has been connected
 
     async def start(self, section: StorageSetup) -> None:
-        """Raises `ConfigError` where the certificate cannot be read."""
+        """Load the settings and open the store socket.
+
+        Raise `ConfigError` if the certificate cannot be read.
+        """
         self._missed_ns = self._clock.monotonic_ns()
         await self._use(section[0])
         self._server = await open_control_socket(
@@ -138,64 +147,67 @@ class StorageAccess(Service[StorageSetup]):
         )
 
     async def reload(self, section: StorageSetup) -> bool:
-        """The process hears of it, and listens elsewhere where that is new."""
+        """Send changed settings to the process, which moves its listeners if necessary."""
         await self._use(section[0])
         return True
 
     async def stop(self) -> None:
-        """The process ends too, unless the gateway comes again."""
+        """Close the store socket and the audit log. The process exits too, unless the gateway comes back."""
         if self._server is not None:
             self._server.close()
             self._socket.unlink(missing_ok=True)
         await self._run_in_thread(self._audit.close)
 
     async def _use(self, site: Site) -> None:
-        found: list[StorageSettings] = []
-        await self._run_in_thread(lambda: found.append(settings_of(site, self._socket)))
-        if found[0] != self._settings:
-            self._settings = found[0]
+        loaded: list[StorageSettings] = []
+        await self._run_in_thread(lambda: loaded.append(settings_of(site, self._socket)))
+        if loaded[0] != self._settings:
+            self._settings = loaded[0]
             for process in self._processes:
                 process.send(self._settings)
 
-    # Told by `ManagementService`
+    # Callbacks from `ManagementService`
 
     def heard(self, process: Listener, state: StorageState) -> None:
-        """How a process is. The first time it gets its settings."""
+        """Record a status report from a process. After its first report, send it the settings."""
         if process not in self._processes:
             process.send(self._settings)
         self._processes[process] = state
         self._heard_ns = self._clock.monotonic_ns()
         self._site_progress.update(state.sites)
 
-    def noted(self, note: AccessNote) -> None:
-        """For the audit. An application comes in all the same where that cannot be written."""
+    def noted(self, access_note: AccessNote) -> None:
+        """Write an application's access to the audit log.
+
+        Access is granted even if the log cannot be written.
+        """
         now_ns = self._clock.wall_ns()
         line = AccessLine(
             time=rfc3339(now_ns) or str(now_ns),
-            by=f"application:{note.application}",
-            peer=note.peer,
-            did=note.did,
-            whom=note.whom,
-            why_not=note.why_not,
-            skipped=note.skipped,
+            by=f"application:{access_note.application}",
+            peer=access_note.peer,
+            did=access_note.did,
+            whom=access_note.whom,
+            why_not=access_note.why_not,
+            skipped=access_note.skipped,
         )
 
         async def write() -> None:
             try:
                 await self._run_in_thread(lambda: self._audit.write(line))
             except StorageError as error:
-                self._unwritten = f"which applications come in cannot be written down: {error}"
+                self._unwritten = f"cannot write the audit log of applications: {error}"
             else:
                 self._unwritten = ""
 
         self._launch("audit of applications", write())
 
     def left(self, process: Listener) -> None:
-        """It has gone."""
+        """Record that a process has disconnected."""
         if self._processes.pop(process, None) is not None:
             self._missed_ns = self._clock.monotonic_ns()
 
-    # Applications: the process keeps them
+    # Requests forwarded to the process
 
     async def ask_process(self, method: str, path: str, body: bytes, by: str) -> Answer:
         """As `gateway.cluster.storage.api.applications.AskStorage`."""
@@ -203,14 +215,14 @@ class StorageAccess(Service[StorageSetup]):
             try:
                 reply = await process.ask(method, path, body=body, by=by, within_s=ANSWER_S)
             except LinkError as error:
-                return Refused(503, f"the storage service does not answer: {error}").answer()
+                return Refused(503, f"the storage service is not responding: {error}").answer()
             return Answer(reply.code, reply.body, reply.content_type)
         return Refused(503, NOT_RUNNING).answer()
 
-    # What it tells of itself
+    # Status
 
     def status(self) -> object:
-        """Of the process; None while there is none."""
+        """Return the status of the storage process, or None if none is connected."""
         for state in self._processes.values():
             return StorageView(
                 address=state.address,
@@ -235,16 +247,16 @@ class StorageAccess(Service[StorageSetup]):
         return "", ()
 
     def metrics(self) -> tuple[Family, ...]:
-        """Of objects, and of applications."""
+        """Return the metrics for objects, applications and sites."""
         for state in self._processes.values():
             objects = state.objects
             return (
-                _family("chunks", "gauge", "Chunks of objects on this member's disk", objects.chunks),
-                _family("lost_chunks", "gauge", "Chunks of objects that no member has", objects.lost),
+                _family("chunks", "gauge", "Object chunks on this member's disk", objects.chunks),
+                _family("lost_chunks", "gauge", "Object chunks that no member has", objects.lost),
+                _family("damaged_chunks_total", "counter", "Chunks found corrupt on disk", objects.damaged),
                 _family(
-                    "damaged_chunks_total", "counter", "Chunks found damaged on the disk", objects.damaged
+                    "mended_chunks_total", "counter", "Chunks replaced by an intact copy", objects.mended
                 ),
-                _family("mended_chunks_total", "counter", "Chunks replaced by a good one", objects.mended),
                 *_of_applications(state.applications),
                 *_of_sites(state.sites),
             )
@@ -264,11 +276,14 @@ class StorageAccess(Service[StorageSetup]):
             )
 
     def health(self) -> ServiceHealth:
-        """Programs cannot call: the gateway itself works."""
+        """Return storage problems as warnings only, because the gateway itself still works."""
         return ServiceHealth(warnings=tuple(self._warnings()))
 
     def _is_hung(self) -> bool:
-        """A process reports every few seconds, unless it is drained and so has no address."""
+        """Return whether the process has stopped reporting.
+
+        A drained process has no address and does not report.
+        """
         is_serving = any(state.address for state in self._processes.values())
         return is_serving and self._clock.monotonic_ns() - self._heard_ns > PATIENCE_NS
 
@@ -298,52 +313,74 @@ class StorageAccess(Service[StorageSetup]):
                 yield f"the certificate of {state.address} {ending(state.certificate_ends_ms - now_ms)}"
 
 
-def _family(name: str, kind: Literal["counter", "gauge"], what: str, value: int) -> Family:
-    return Family(name=f"gateway_storage_{name}", help=f"{what}.", kind=kind, samples=(Sample(value),))
+def _family(name: str, kind: Literal["counter", "gauge"], help_text: str, value: int) -> Family:
+    return Family(name=f"gateway_storage_{name}", help=f"{help_text}.", kind=kind, samples=(Sample(value),))
 
 
 def _of_applications(states: Sequence[ApplicationState]) -> Iterable[Family]:
-    """By their names."""
+    """Yield the metrics of applications, labelled by application."""
     families: tuple[tuple[str, Literal["counter", "gauge"], str, Callable[[ApplicationState], int]], ...] = (
-        ("calls_total", "counter", "Calls of an application", lambda one: one.calls),
-        ("denied_calls_total", "counter", "Of these, denied for lack of a right", lambda one: one.denied),
-        ("kept_bytes", "gauge", "In values and objects that it wrote", lambda one: one.stored_bytes),
+        ("calls_total", "counter", "Calls made by an application", lambda application: application.calls),
+        (
+            "denied_calls_total",
+            "counter",
+            "Calls of an application denied for lack of permission",
+            lambda application: application.denied,
+        ),
+        (
+            "kept_bytes",
+            "gauge",
+            "Bytes in the values and objects that an application wrote",
+            lambda application: application.stored_bytes,
+        ),
     )
-    for name, kind, what, value in families:
-        known = [state for state in states if state.is_counted or name != "kept_bytes"]
-        samples = tuple([Sample(value(state), (("application", state.id),)) for state in known])
-        yield Family(name=f"gateway_storage_{name}", help=f"{what}.", kind=kind, samples=samples)
+    for name, kind, help_text, value in families:
+        counted = [state for state in states if state.is_counted or name != "kept_bytes"]
+        samples = tuple([Sample(value(state), (("application", state.id),)) for state in counted])
+        yield Family(name=f"gateway_storage_{name}", help=f"{help_text}.", kind=kind, samples=samples)
 
 
 def _of_sites(state: SitesState) -> Iterable[Family]:
-    """By their names, at the gateway that speaks for this site."""
+    """Yield the metrics of other sites, labelled by site. Only the site's agent has them."""
     if not state.others:
         return
     families: tuple[tuple[str, str, Callable[[SiteState], float]], ...] = (
-        ("reached", "Whether another site is reached", lambda one: int(one.is_reached)),
-        ("round_trip_seconds", "Of the line to another site", lambda one: one.round_trip_s),
-        ("line_bytes_per_second", "That the line to another site takes", lambda one: one.bytes_per_s),
+        ("reached", "Whether another site is reachable", lambda site: int(site.is_reached)),
+        (
+            "round_trip_seconds",
+            "Round-trip time of the network link to another site",
+            lambda site: site.round_trip_s,
+        ),
+        (
+            "line_bytes_per_second",
+            "Throughput of the network link to another site",
+            lambda site: site.bytes_per_s,
+        ),
     )
-    for name, what, value in families:
-        samples = tuple([Sample(value(one), (("site", one.name),)) for one in state.others])
-        yield Family(name=f"gateway_site_{name}", help=f"{what}.", kind="gauge", samples=samples)
+    for name, help_text, value in families:
+        samples = tuple([Sample(value(site), (("site", site.name),)) for site in state.others])
+        yield Family(name=f"gateway_site_{name}", help=f"{help_text}.", kind="gauge", samples=samples)
     lags: tuple[tuple[str, str, Callable[[SiteLag], float]], ...] = (
-        ("lacking_keys", "Changed keys that another site does not have yet", lambda one: one.keys),
-        ("lag_seconds", "For which another site has lacked the oldest of them", lambda one: one.oldest_s),
+        ("lacking_keys", "Changed keys that another site does not have yet", lambda site_lag: site_lag.keys),
+        (
+            "lag_seconds",
+            "Age of the oldest change that another site does not have yet",
+            lambda site_lag: site_lag.oldest_s,
+        ),
     )
-    for name, what, figure in lags:
+    for name, help_text, figure in lags:
         samples = tuple(
             [
-                Sample(figure(lag), (("site", one.name), ("rule", lag.match)))
-                for one in state.others
-                for lag in one.lags
+                Sample(figure(lag), (("site", site.name), ("rule", lag.match)))
+                for site in state.others
+                for lag in site.lags
             ]
         )
-        yield Family(name=f"gateway_site_{name}", help=f"{what}.", kind="gauge", samples=samples)
+        yield Family(name=f"gateway_site_{name}", help=f"{help_text}.", kind="gauge", samples=samples)
 
 
 class _Entrance(asyncio.Protocol):
-    """Judges who connects, then hands the connection to the member."""
+    """Checks the user of a connecting process, then hands the connection to the member."""
 
     def __init__(self, member: Callable[[], StoreMember | None], peer_log: PeerLog) -> None:
         self._member: Final = member
@@ -354,11 +391,13 @@ class _Entrance(asyncio.Protocol):
         member = self._member()
         pump = member.admit() if is_known and member is not None else None
         if pump is None:
-            why = (
-                "this gateway is no member" if is_known else f"{user_behind(transport)} may not use the store"
+            reason = (
+                "this gateway is not a cluster member"
+                if is_known
+                else f"{user_behind(transport)} may not use the store"
             )
-            if self._peer_log.is_due("", why, time.monotonic_ns()):
-                _log.warning("a program is refused at the store", extra={"reason": why})
+            if self._peer_log.is_due("", reason, time.monotonic_ns()):
+                _log.warning("connection to the store rejected", extra={"reason": reason})
             transport.close()
             return
         transport.set_protocol(pump)

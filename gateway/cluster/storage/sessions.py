@@ -1,4 +1,7 @@
-"""Sessions of applications, by which a repeated write is told from a new one. Each can use its own only."""
+"""Application sessions, which distinguish a retried write from a new one.
+
+Each application can use only its own.
+"""
 
 from __future__ import annotations
 
@@ -13,22 +16,24 @@ from gateway.cluster.storage.errors import invalid
 from gateway.cluster.storage.generated.entry_pb2 import WriteIdentity as IdentityMessage
 from gateway.cluster.wire.commands import Check, Put, Transaction
 
-_KEY: Final = KEYS + b"sessions"  # the same for all members
+_KEY: Final = KEYS + b"sessions"  # the HMAC key, shared by all members
 _KEY_BYTES: Final = 32
 _PROOF_CHARACTERS: Final = 22
-PROVEN_MAX: Final = 10_000  # sessions that are remembered once they are checked
+PROVEN_MAX: Final = 10_000  # size of the cache of verified sessions
 
 
 class Sessions:
-    """Texts such as `1234-5f0c…`: the number in the store, and proof of whose it is."""
+    """Issues and verifies session IDs such as `1234-5f0c…`: the store's session number and an HMAC of its
+    owner.
+    """
 
     def __init__(self, engine: Engine, copy: StoreCopy) -> None:
         self._engine: Final = engine
         self._copy: Final = copy
-        self._proven: Final[dict[tuple[str, str, bytes], int]] = {}  # by text, application and secret
+        self._proven: Final[dict[tuple[str, str, bytes], int]] = {}  # by (session ID, application, secret)
 
     async def open(self, application: str) -> str:
-        """A new one."""
+        """Open a session for `application` and return its ID."""
         if self._copy.get(_KEY) is None:
             put = Put(_KEY, os.urandom(_KEY_BYTES))
             outcome = await self._engine.change(Transaction((Check(_KEY, revision=0),), (put,)))
@@ -45,31 +50,36 @@ class Sessions:
         secret = self._secret()
         return hmac.digest(secret, f"{number}/{application}".encode(), "sha256").hex()[:_PROOF_CHARACTERS]
 
-    async def identity(self, given: IdentityMessage, application: str) -> WriteIdentity:
-        """As an engine wants it. Raises `Failure`, and as `Engine.confirm`."""
-        if not self._secret():  # another member may have opened the site's first session just now
+    async def identity(self, message: IdentityMessage, application: str) -> WriteIdentity:
+        """Verify a request's identity and convert it for the engine.
+
+        Raises `Failure` and the errors of `Engine.confirm`.
+        """
+        if not self._secret():  # another member may have just opened the site's first session
             await self._copy.catch_up()
-        who = given.session, application, self._secret()
-        number = self._proven.get(who)
+        cache_key = message.session, application, self._secret()
+        number = self._proven.get(cache_key)
         if number is None:
-            number = self._number_of(given.session, application)
+            number = self._number_of(message.session, application)
             if len(self._proven) >= PROVEN_MAX:
                 del self._proven[next(iter(self._proven))]
-            self._proven[who] = number
-        serial, settled = given.serial, given.settled
-        if serial < 1 or not 0 <= settled < serial:
-            found = f"{serial}, settled up to {settled}"
-            raise invalid("identity.serial", found, "numbers that count up from 1, settled below serial")
-        return WriteIdentity(number, serial, settled)
+            self._proven[cache_key] = number
+        serial, acknowledged = message.serial, message.settled
+        if serial < 1 or not 0 <= acknowledged < serial:
+            actual = f"{serial}, settled up to {acknowledged}"
+            raise invalid("identity.serial", actual, "a serial of 1 or more, with settled below serial")
+        return WriteIdentity(number, serial, acknowledged)
 
     def _number_of(self, session: str, application: str) -> int:
         number, _, proof = session.partition("-")
         is_number = number.isascii() and number.isdecimal() and len(number) < 20
-        has_secret = bool(self._secret())  # without one anybody could make the proof
+        has_secret = bool(self._secret())  # without a secret, the proof could be forged
         if not (
             is_number
             and has_secret
             and hmac.compare_digest(proof.encode(), self._proof(int(number), application).encode())
         ):
-            raise invalid("identity.session", session, "a session that OpenSession gave this application")
+            raise invalid(
+                "identity.session", session, "a session that OpenSession issued to this application"
+            )
         return int(number)

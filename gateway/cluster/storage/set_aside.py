@@ -1,4 +1,7 @@
-"""Writes that lost to another site's version of a led key. They stay until recovered or dismissed."""
+"""Set-aside writes: those that lost to the leading site's version of a key.
+
+They are kept until recovered or dismissed.
+"""
 
 from __future__ import annotations
 
@@ -15,23 +18,23 @@ from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.cluster.wire.files import FileReference
 
-SET_ASIDE: Final = OWN + b"sites/agreement/aside/"  # and a hash of key and content
+SET_ASIDE: Final = OWN + b"sites/agreement/aside/"  # followed by a hash of key and content
 _FILES: Final = (
     OWN + b"sites/agreement/aside-files/"
-)  # and the same: the store keeps files that a value names
+)  # followed by the same hash; the store keeps files that a value refers to
 
 
 class SetAside(msgspec.Struct, frozen=True, array_like=True):
-    """One write."""
+    """A write that lost to the leading site's version of its key."""
 
     key: bytes
     value: bytes | None  # None for a deletion
     details: bytes = b""  # labels, and the manifest of an object
-    site: str = ""  # that wrote it; empty if the previous release copied it here
+    site: str = ""  # the site that wrote it; empty if the previous release copied it here
     since_ms: int = 0  # when it was set aside; 0 if unknown
 
     def decoded_details(self) -> Details:
-        """Return its details."""
+        """Return the decoded metadata of the write."""
         return msgspec.msgpack.decode(self.details, type=Details) if self.details else Details()
 
 
@@ -51,13 +54,13 @@ def dismissing(name: bytes) -> list[Delete]:
 
 
 def set_aside_in(copy: StoreCopy) -> Iterator[tuple[bytes, SetAside]]:
-    """Yield each write, with the key under which it is stored."""
+    """Yield each set-aside write with the key under which it is stored."""
     for name, item in copy.range(SET_ASIDE, end_of(SET_ASIDE)):
         yield name, msgspec.msgpack.decode(item.value, type=SetAside)
 
 
 def chunks_set_aside(copy: StoreCopy) -> set[bytes]:
-    """Return the digests of the chunks that objects among them need."""
+    """Return the digests of the chunks that set-aside objects use."""
     manifests = [write.decoded_details().manifest for _, write in set_aside_in(copy)]
     return {
         manifest.chunks[first : first + DIGEST_BYTES]

@@ -1,4 +1,4 @@
-"""Secrets that the members of a site share: the first one that needs one makes it, in the store."""
+"""Secret keys shared by the members of a site. The first member that needs one creates it in the store."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ KEY_BYTES: Final = 32
 
 
 class SharedKey:
-    """The same on every member, once it is loaded."""
+    """A secret key that is the same on every member once it is loaded."""
 
     def __init__(self, name: bytes, copy: StoreCopy) -> None:
         self._key: Final = KEYS + name
@@ -24,14 +24,14 @@ class SharedKey:
 
     @property
     def value(self) -> bytes:
-        """Raises `Failure` where it is not there yet."""
-        found = self._copy.get(self._key)
-        if found is None:
-            raise Failure(REASON_UNAVAILABLE, "this member has not heard of the store yet: try again")
-        return found.value
+        """The secret key. Raises `Failure` if it is not available yet."""
+        item = self._copy.get(self._key)
+        if item is None:
+            raise Failure(REASON_UNAVAILABLE, "this member has not loaded the store yet: try again")
+        return item.value
 
     async def load(self, engine: Engine) -> None:
-        """Have it made where there is none. Raises as `Engine.change`."""
+        """Create the key if it does not exist. Raises the same errors as `Engine.change`."""
         await self._copy.reach(0)
         if self._copy.get(self._key) is None:
             put = Put(self._key, os.urandom(KEY_BYTES))

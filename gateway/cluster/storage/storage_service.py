@@ -1,4 +1,4 @@
-"""`StorageService` of the schema, but for Query: keys and values of the site's store."""
+"""The gRPC `StorageService`, except `Query`: reads, writes and watches on the site's store."""
 
 from __future__ import annotations
 
@@ -57,17 +57,20 @@ from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Grant, Operation, Outcome, Renew, Revoke
 from gateway.core.clock import Clock
 
-PASSED_MAX: Final = 1000  # keys that are not shown, before others have a turn
-AHEAD_S: Final = 5.0  # that a watch waits for a revision which the store does not have yet
-SILENT_S: Final = 5.0  # without a word of the store a watch ends: another member may know more
+PASSED_MAX: Final = 1000  # hidden keys skipped before yielding to the event loop
+AHEAD_S: Final = 5.0  # how long a watch waits for a revision that the store does not have yet
+SILENT_S: Final = 5.0  # a watch ends after this long without store contact; another member may be current
 _WRITE: Final = "edgegateway.v1.StorageService/Write"
 _OLD: Final = messages.FRESHNESS_MAY_BE_OLD
 Reading: TypeAlias = Callable[[bytes, int], None]
-"""(key, bytes of its value)"""
+"""A callback for each key read: (key, size of its value in bytes)."""
 
 
 class StorageService:
-    """Reads come from the copy, which has caught up before where the newest is wanted."""
+    """Implements the gRPC `StorageService`.
+
+    Reads use the copy, which first catches up unless stale data is allowed.
+    """
 
     descriptor: Final = messages.DESCRIPTOR.services_by_name["StorageService"]
 
@@ -82,8 +85,10 @@ class StorageService:
         writing: Callable[[bytes], None] | None = None,
         given_up: GivenUpCopies | None = None,
     ) -> None:
-        """`replacing`: who looks after objects that are written over. `reading`,
-        `writing`: who is told of each key that is read or written."""
+        """Initialise the service. `replacing` handles the retention of overwritten objects.
+
+        `reading` and `writing` are called for each key that is read or written.
+        """
         self._engine: Final = engine
         self._copy: Final = copy
         self._reading: Final = reading
@@ -97,7 +102,7 @@ class StorageService:
     # Reading
 
     async def Read(self, request: messages.ReadRequest, _call: Call) -> messages.ReadResponse:  # noqa: N802
-        """As in the schema."""
+        """Return the entry of one key."""
         copy, name = self._copy, request.key
         key = key_of(name, "key")
         if request.freshness != _OLD:
@@ -110,13 +115,13 @@ class StorageService:
         if self._reading is not None:
             self._reading(key, 0 if item is None else len(item.value))
         if item is None:
-            raise Failure(REASON_NOT_FOUND, f"there is no key {name}", field="key", found=name)
+            raise Failure(REASON_NOT_FOUND, f"key {name} not found", field="key", found=name)
         response = messages.ReadResponse(revision=copy.revision)
         fill(response.entry, name, item, copy.details(key, item))
         return response
 
     async def ReadMany(self, request: messages.ReadManyRequest, _call: Call) -> messages.ReadManyResponse:  # noqa: N802
-        """As in the schema."""
+        """Return the entries of several keys at one revision."""
         copy, names = self._copy, request.keys
         _count(names, READS_MAX, "keys")
         keys = [key_of(name, f"keys[{number}]") for number, name in enumerate(names)]
@@ -140,17 +145,17 @@ class StorageService:
         return response
 
     async def List(self, request: messages.ListRequest, call: Call) -> messages.ListResponse:  # noqa: N802
-        """As in the schema."""
+        """Return one page of the readable entries in a key range."""
         copy, may_read = self._copy, call.application.may_read
         first, end = range_of(request.range, "range")
-        begin = next_key(request.page_token, first, end) if request.page_token else first
+        start = next_key(request.page_token, first, end) if request.page_token else first
         limit = page_size_of(request.page_size)
         await self._prepare(request.freshness)
         if self._given_up is not None:
-            await self._given_up.need(begin, end)
+            await self._given_up.need(start, end)
         response = messages.ListResponse(revision=copy.revision)
         size = 0
-        async for name, key, item in self._shown(begin, end, may_read):
+        async for name, key, item in self._shown(start, end, may_read):
             if len(response.entries) >= limit or size > PAGE_BYTES:
                 response.next_page_token = token_for(key, first, end)
                 break
@@ -163,16 +168,19 @@ class StorageService:
         return response
 
     async def _shown(
-        self, begin: bytes, end: bytes, may_read: Callable[[str], bool]
+        self, start: bytes, end: bytes, may_read: Callable[[str], bool]
     ) -> AsyncIterator[tuple[str, bytes, Item]]:
-        """Keys that the application may read. However many others are between them, everybody gets a turn."""
+        """Yield the keys that the application may read.
+
+        Long runs of hidden keys do not block the event loop.
+        """
         while True:
-            passed = 0
-            for key, item in self._copy.range(begin, end):
+            skipped = 0
+            for key, item in self._copy.range(start, end):
                 if (name := name_of(key)) is not None and may_read(name):
                     yield name, key, item
-                elif (passed := passed + 1) == PASSED_MAX:
-                    begin = key + b"\0"
+                elif (skipped := skipped + 1) == PASSED_MAX:
+                    start = key + b"\0"
                     break
             else:
                 return
@@ -189,29 +197,30 @@ class StorageService:
     async def Watch(  # noqa: N802
         self, request: messages.WatchRequest, call: Call
     ) -> AsyncIterator[messages.WatchResponse]:
-        """As in the schema."""
+        """Stream the changes to the readable keys in the requested ranges."""
         copy, may_read = self._copy, call.application.may_read
         _count(request.ranges, RANGES_MAX, "ranges")
-        ranges = [range_of(one, f"ranges[{number}]") for number, one in enumerate(request.ranges)]
+        ranges = [range_of(key_range, f"ranges[{number}]") for number, key_range in enumerate(request.ranges)]
         ranges = ranges or [(FIRST_KEY, b"\xff" * 2000)]
         is_resumed = request.HasField("from_revision")
         if not copy.is_loaded or not is_resumed or may_be_replaced(copy, request.from_revision):
             await copy.catch_up()
         if self._given_up is not None:
-            for one in ranges:
-                await self._given_up.need(*one)
+            for key_range in ranges:
+                await self._given_up.need(*key_range)
         from_revision = copy.revision + 1
         if is_resumed:
             from_revision = request.from_revision
             if from_revision < 1:
-                raise invalid("from_revision", from_revision, "a revision from 1 on")
+                raise invalid("from_revision", from_revision, "a revision of 1 or more")
             check_resume(copy, from_revision)
             await self._await_revision(from_revision)
-        yield messages.WatchResponse(revision=from_revision - 1)  # it watches: nothing is missed from here on
-        first, end = min(one[0] for one in ranges), max(one[1] for one in ranges)
+        # the watch is established and misses nothing from here on
+        yield messages.WatchResponse(revision=from_revision - 1)
+        first, end = min(key_range[0] for key_range in ranges), max(key_range[1] for key_range in ranges)
 
-        def is_shown(key: bytes, name: str) -> bool:
-            return any(begin <= key < stop for begin, stop in ranges) and may_read(name)
+        def is_visible(key: bytes, name: str) -> bool:
+            return any(start <= key < stop for start, stop in ranges) and may_read(name)
 
         now_s = asyncio.get_running_loop().time
         sent_s = now_s()
@@ -219,12 +228,12 @@ class StorageService:
             async for update in copy.subscribe(first, end, from_revision=from_revision):
                 if is_resumed and copy.replaced_upto:
                     check_resume(copy, from_revision)
-                if not update.changes and copy.silent_s() > SILENT_S:  # a word would say that nothing happens
-                    text = f"this member has heard nothing of the store for {copy.silent_s():.0f} s"
+                if not update.changes and copy.silent_s() > SILENT_S:  # a heartbeat would imply no changes
+                    text = f"this member has had no contact with the store for {copy.silent_s():.0f} s"
                     raise Failure(REASON_UNAVAILABLE, text)
                 if self._given_up is not None:
                     self._given_up.check_update(update, ranges)
-                for response in self._told(update, is_shown, request.keys_only):
+                for response in self._told(update, is_visible, request.keys_only):
                     yield response
                     sent_s = now_s()
                 if now_s() - sent_s >= WORD_S:  # only hidden keys change: the client still needs a heartbeat
@@ -236,22 +245,24 @@ class StorageService:
     def _told(
         self,
         update: Update,
-        is_shown: Callable[[bytes, str], bool],
+        is_visible: Callable[[bytes, str], bool],
         keys_only: bool,  # noqa: FBT001
     ) -> Iterator[messages.WatchResponse]:
-        """One message; several where much changed at once; none where nobody may know of it."""
+        """Yield the responses for one update: several if it is large, and none if all its
+        changes are hidden.
+        """
         response, size = messages.WatchResponse(revision=update.revision), 0
         for change in update.changes:
             name = name_of(change.key)
-            if name is None or not is_shown(change.key, name):
+            if name is None or not is_visible(change.key, name):
                 continue
             if size > PART_BYTES:
                 response.revision, response.is_part = update.revision - 1, True
                 yield response
                 response, size = messages.WatchResponse(revision=update.revision), 0
-            told = self._change(name, change.key, change.item, keys_only)
-            response.changes.append(told)
-            size += told.ByteSize()
+            message = self._change(name, change.key, change.item, keys_only)
+            response.changes.append(message)
+            size += message.ByteSize()
         if response.changes or not update.changes:
             yield response
 
@@ -262,15 +273,18 @@ class StorageService:
         return messages.Change(entry=entry_of(name, item, details, keys_only=keys_only))
 
     async def _await_revision(self, from_revision: int) -> None:
-        """Who names a revision that the store does not have has seen another store."""
+        """Wait for the revision before `from_revision`.
+
+        If it never comes, the client has seen a different store.
+        """
         try:
             async with asyncio.timeout(AHEAD_S):
                 await self._copy.reach(from_revision - 1)
         except TimeoutError:
             raise Failure(
                 REASON_COMPACTED,
-                f"from_revision: found {from_revision}, the store is at {self._copy.revision}: it was"
-                " replaced by another one. Read anew, and watch from there",
+                f"from_revision: found {from_revision}, but the store is at {self._copy.revision}: it has "
+                "been replaced. Read the keys again, and watch from there",
                 field="from_revision",
                 found=from_revision,
                 oldest_revision=self._copy.oldest,
@@ -279,7 +293,7 @@ class StorageService:
     # Writing
 
     async def Write(self, request: messages.WriteRequest, call: Call) -> messages.WriteResponse:  # noqa: N802
-        """As in the schema."""
+        """Write one key."""
         plan = self._plans(call)
         await self._check_leases([request.write], call)
         plan.write(request.write, "write")
@@ -288,7 +302,7 @@ class StorageService:
     async def WriteMany(  # noqa: N802
         self, request: messages.WriteManyRequest, call: Call
     ) -> messages.WriteManyResponse:
-        """As in the schema."""
+        """Write several keys atomically."""
         plan = self._plans(call)
         await self._check_leases(request.writes, call)
         for number, write in enumerate(request.writes):
@@ -298,21 +312,21 @@ class StorageService:
     async def WriteEach(  # noqa: N802
         self, request: messages.WriteEachRequest, call: Call
     ) -> messages.WriteEachResponse:
-        """As in the schema."""
+        """Execute several independent writes and return the result of each."""
         _count(request.writes, WRITES_MAX, "writes")
         plans = [await self._plan_one(write, call) for write in request.writes]
-        planned = [one for one in plans if not isinstance(one, Failure)]
+        planned = [prepared for prepared in plans if not isinstance(prepared, Failure)]
         outcomes = iter(
             await change_each(self._engine, [(plan.transaction, identity) for plan, identity in planned])
         )
         response = messages.WriteEachResponse()
         add = response.results.add
-        for one in plans:
-            result = one if isinstance(one, Failure) else next(outcomes)
+        for prepared in plans:
+            result = prepared if isinstance(prepared, Failure) else next(outcomes)
             if isinstance(result, Outcome) and result.is_done:
                 add().revision = result.revision
             else:
-                add().error.CopyFrom((await self._failure_of(one, result)).status())
+                add().error.CopyFrom((await self._failure_of(prepared, result)).status())
         return response
 
     async def _plan_one(
@@ -321,8 +335,8 @@ class StorageService:
         try:
             try:
                 call.judge(_WRITE, request)
-            except ProvisionalRefusal as refusal:
-                await refusal.recheck()
+            except ProvisionalRefusal as rejection:
+                await rejection.recheck()
             if request.write.lease:
                 await self._check_leases([request.write], call)
             plan = self._plans(call)
@@ -334,7 +348,7 @@ class StorageService:
     async def _failure_of(
         self, plan: tuple[WritePlan, WriteIdentity] | Failure, result: Outcome | BaseException
     ) -> Failure:
-        """Why a write was not done."""
+        """Return the `Failure` for a write that was not executed."""
         if isinstance(plan, Failure):
             return plan
         if isinstance(result, Outcome):
@@ -346,7 +360,7 @@ class StorageService:
         return failure
 
     async def Delete(self, request: messages.DeleteRequest, call: Call) -> messages.DeleteResponse:  # noqa: N802
-        """As in the schema."""
+        """Delete one key, optionally only at a given revision."""
         plan = self._plans(call)
         if_revision = request.if_revision if request.HasField("if_revision") else None
         plan.delete(request.key, "key", if_revision=if_revision)
@@ -358,7 +372,7 @@ class StorageService:
     async def DeleteMany(  # noqa: N802
         self, request: messages.DeleteManyRequest, call: Call
     ) -> messages.DeleteManyResponse:
-        """As in the schema."""
+        """Delete several keys atomically."""
         plan = self._plans(call)
         for number, key in enumerate(request.keys):
             plan.delete(key, f"keys[{number}]")
@@ -370,9 +384,9 @@ class StorageService:
     async def Transact(  # noqa: N802
         self, request: messages.TransactRequest, call: Call
     ) -> messages.TransactResponse:
-        """As in the schema."""
+        """Check the conditions, and atomically execute either the `then` or the `otherwise` operations."""
         plan = self._plans(call)
-        await self._check_leases([one.write for one in (*request.then, *request.otherwise)], call)
+        await self._check_leases([operation.write for operation in (*request.then, *request.otherwise)], call)
         for number, condition in enumerate(request.conditions):
             plan.expect(condition, f"conditions[{number}]")
         _plan(plan, request.then, "then")
@@ -389,7 +403,7 @@ class StorageService:
         await self._leases.check([write.lease for write in writes], call.application.name)
 
     async def _change_store(self, plan: WritePlan, request: _Identified, call: Call) -> Outcome:
-        """All of the plan, or a `Failure`."""
+        """Execute the whole plan atomically, or raise `Failure`."""
         if not plan.transaction.then:
             raise invalid("request", "nothing", "at least one key")
         outcome = await self._execute(plan.transaction, request, call)
@@ -408,16 +422,19 @@ class StorageService:
             raise _refusal_of(error) or error from None
 
     async def _deleted(self, outcome: Outcome, plan: WritePlan) -> int:
-        """How many keys of programs went with a write. Their details count for the store too."""
+        """Return the number of application keys that a write deleted.
+
+        The store's count includes their metadata keys.
+        """
         if not outcome.count:
             return 0
         await self._copy.reach(outcome.revision)
         changes = self._copy.changes_at(outcome.revision)
-        if changes is None:  # repeated long after
+        if changes is None:  # a late retry: the changes are no longer retained
             return (outcome.count + 1) // 2
         keys = {
-            one.key for one in plan.transaction.then
-        }  # from a site that leads, several writes come at once
+            operation.key for operation in plan.transaction.then
+        }  # a leading site can send several writes in one revision
         return sum(
             change.item is None and change.key >= FIRST_KEY and change.key in keys for change in changes
         )
@@ -427,13 +444,13 @@ class StorageService:
     async def OpenSession(  # noqa: N802
         self, _request: messages.OpenSessionRequest, call: Call
     ) -> messages.OpenSessionResponse:
-        """As in the schema."""
+        """Open a session for idempotent writes."""
         return messages.OpenSessionResponse(session=await self._sessions.open(call.application.name))
 
     async def GrantLease(  # noqa: N802
         self, request: messages.GrantLeaseRequest, call: Call
     ) -> messages.GrantLeaseResponse:
-        """As in the schema."""
+        """Grant the application a lease with the requested time to live."""
         ttl_ms = request.ttl.ToMilliseconds()
         if not LEASE_MS_MIN <= ttl_ms <= LEASE_MS_MAX:
             raise invalid(
@@ -446,7 +463,7 @@ class StorageService:
     async def RenewLeases(  # noqa: N802
         self, request: messages.RenewLeasesRequest, call: Call
     ) -> messages.RenewLeasesResponse:
-        """As in the schema."""
+        """Renew the application's leases and return those that have ended."""
         _count(request.leases, LEASES_MAX, "leases")
         lasting = await asyncio.gather(*[self._on_lease(Renew(lease), call) for lease in request.leases])
         ended = [lease for lease, lasts in zip(request.leases, lasting, strict=True) if not lasts]
@@ -455,13 +472,16 @@ class StorageService:
     async def RevokeLeases(  # noqa: N802
         self, request: messages.RevokeLeasesRequest, call: Call
     ) -> messages.RevokeLeasesResponse:
-        """As in the schema."""
+        """Revoke the application's leases."""
         _count(request.leases, LEASES_MAX, "leases")
         revisions = await asyncio.gather(*[self._on_lease(Revoke(lease), call) for lease in request.leases])
         return messages.RevokeLeasesResponse(revision=max([self._copy.revision, *revisions]))
 
     async def _on_lease(self, operation: Renew | Revoke, call: Call) -> int:
-        """The store's revision after it; 0 where the application has no such lease."""
+        """Renew or revoke a lease.
+
+        Return the store's new revision, or 0 if the application has no such lease.
+        """
         if not await self._leases.is_own(operation.lease, call.application.name):
             return 0
         try:
@@ -471,7 +491,7 @@ class StorageService:
 
 
 class _Identified(Protocol):
-    """Requests that can be repeated."""
+    """A request with a write identity, which can be retried safely."""
 
     @property
     def identity(self) -> IdentityMessage: ...
@@ -480,7 +500,7 @@ class _Identified(Protocol):
 
 
 def _refusal_of(error: BaseException) -> Failure | None:
-    """What a client is told of an engine's error; None for a fault of ours."""
+    """Return the `Failure` to report to the client for an engine error, or None for an internal error."""
     if isinstance(error, NoLease):
         return Failure(REASON_NOT_FOUND, str(error), field="lease")
     return as_failure(error)
@@ -488,19 +508,19 @@ def _refusal_of(error: BaseException) -> Failure | None:
 
 def _plan(plan: WritePlan, operations: Iterable[messages.Operation], field: str) -> None:
     for number, operation in enumerate(operations):
-        place = f"{field}[{number}]"
+        field_path = f"{field}[{number}]"
         kind = operation.WhichOneof("kind")
         if kind == "write":
-            plan.write(operation.write, f"{place}.write", is_conditional=False)
+            plan.write(operation.write, f"{field_path}.write", is_conditional=False)
         elif kind == "delete":
-            plan.delete(operation.delete, f"{place}.delete")
+            plan.delete(operation.delete, f"{field_path}.delete")
         else:
-            raise invalid(place, "nothing", "a write, or a key to delete")
+            raise invalid(field_path, "nothing", "a write, or a key to delete")
 
 
-def _count(given: Sized, most: int, field: str) -> None:
-    if len(given) > most:
-        raise invalid(field, len(given), f"at most {most} in one call")
+def _count(items: Sized, most: int, field: str) -> None:
+    if len(items) > most:
+        raise invalid(field, len(items), f"at most {most} in one call")
 
 
 def _not_loaded(copy: StoreCopy) -> Failure:
@@ -508,5 +528,5 @@ def _not_loaded(copy: StoreCopy) -> Failure:
 
 
 def _compacted(oldest: int) -> Failure:
-    text = f"what changed is only known from revision {oldest} on: read anew, and watch from there"
+    text = f"changes are only retained from revision {oldest}: read the keys again, and watch from there"
     return Failure(REASON_COMPACTED, text, field="from_revision", oldest_revision=oldest)

@@ -1,4 +1,6 @@
-"""The gateway's tags with their newest values, told by it once a second while an application wants them."""
+"""The gateway's tags and their latest values, which it sends once a second while an
+application needs them.
+"""
 
 from __future__ import annotations
 
@@ -17,14 +19,14 @@ from gateway.api.management.wire import Catalogue, Changes, Tags
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 
-WORD_S: Final = 2.0  # silence is never longer for who subscribes
+WORD_S: Final = 2.0  # maximum interval between messages to a subscriber
 
 
 class TagFeed:
-    """Owns the connection to the gateway."""
+    """A live image of the gateway's tags. Owns the connection to the gateway."""
 
     def __init__(self, socket: Path) -> None:
-        """`socket`: the gateway's management socket."""
+        """Initialise the feed. `socket` is the gateway's management socket."""
         self.image: Final = TagImage()
         self.link: Final = GatewayLink(
             socket, tags=self._use, changed=self._take, alarms=lambda _: None, lost=self._lose
@@ -47,20 +49,23 @@ class TagFeed:
         self._tell()
 
     def _tell(self) -> None:
-        news, self._news = self._news, None
-        if news is not None and not news.done():
-            news.set_result(None)
+        updated, self._news = self._news, None
+        if updated is not None and not updated.done():
+            updated.set_result(None)
 
     async def newest(self) -> TagImage:
-        """With values of the last second. Raises `Failure` while the gateway does not tell any."""
+        """Return the tag image with values from the last second.
+
+        Raise `Failure` if the gateway is not sending any.
+        """
         await self._attention.look()
         if not self.image.is_live:
-            raise Failure(REASON_UNAVAILABLE, f"the gateway tells no values: {self.link.reason}")
+            raise Failure(REASON_UNAVAILABLE, f"the gateway is not sending values: {self.link.reason}")
         return self.image
 
     @contextlib.contextmanager
     def subscribed(self) -> Iterator[None]:
-        """Values go on coming."""
+        """Keep the gateway sending values for the duration of the context."""
         self._subscribers += 1
         try:
             yield
@@ -68,7 +73,7 @@ class TagFeed:
             self._subscribers -= 1
 
     async def wait(self) -> None:
-        """For the next news, or until a word is due."""
+        """Wait for the next update, or until a heartbeat is due."""
         if self._news is None:
             self._news = asyncio.get_running_loop().create_future()
         await asyncio.wait([self._news], timeout=WORD_S)

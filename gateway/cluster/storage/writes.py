@@ -1,4 +1,4 @@
-"""What a write means for the store: the value, its details, and the conditions, in one transaction."""
+"""Translation of write requests into one store transaction with values, metadata and conditions."""
 
 from __future__ import annotations
 
@@ -22,18 +22,23 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class ObjectRetention(Protocol):
-    """Who looks after objects when another call writes over them, or deletes them."""
+    """Applies the retention rules when a call overwrites or deletes an object."""
 
     def replace(self, key: bytes, item: Item | None) -> tuple[Sequence[Check], Sequence[Put | Delete]]:
-        """What else must hold, and is done in the same transaction. `item`: what the key holds by the copy.
+        """Return the extra checks and operations needed to replace `key`.
 
-        Raises `Failure` where nobody may replace it now.
+        `item` is its current value in the copy.
+
+        Raise `Failure` if the key may not be replaced now.
         """
         ...
 
 
 class WritePlan:
-    """`write` and `delete` what the request says, then carry out its `transaction`."""
+    """Builds a transaction.
+
+    Call `write` and `delete` for each operation in a request, then execute `transaction`.
+    """
 
     def __init__(
         self,
@@ -44,17 +49,18 @@ class WritePlan:
         replacing: ObjectRetention | None = None,
         writing: Callable[[bytes], None] | None = None,
     ) -> None:
-        """`application`: who writes. `writing`: who is told of each key."""
+        """Initialise the plan. `application` is the writer. `writing` is called for each key."""
         self._writing: Final = writing
         self._copy: Final = copy
         self._written_ms: Final = clock.wall_ns() // 1_000_000
         self._application: Final = application
         self._replacing: Final = replacing
         self._checks: Final[list[Check]] = []
-        self._fields: Final[list[str]] = []  # of the request, that the checks come from
+        self._fields: Final[list[str]] = []  # the request field that each check comes from
         self._then: Final[list[Put | Delete]] = []
         self._otherwise: Final[list[Put | Delete]] = []
-        self._needs: Final[tuple[list[Check], list[Check]]] = [], []  # of both ways, besides the request's
+        # extra preconditions of the `then` and `otherwise` branches
+        self._needs: Final[tuple[list[Check], list[Check]]] = [], []
         self._keys: set[bytes] = set()
         self._bytes = 0
         self._is_otherwise = False
@@ -62,34 +68,37 @@ class WritePlan:
 
     @property
     def transaction(self) -> Transaction:
-        """All of it."""
+        """The transaction built so far."""
         checks, needs = tuple(self._checks), tuple(map(tuple, self._needs))
         if not self._is_otherwise:
             return Transaction((*checks, *needs[0]), tuple(self._then))
         return Transaction(checks, tuple(self._then), tuple(self._otherwise), *needs)
 
     def begin_otherwise(self) -> None:
-        """What follows is done where a condition does not hold."""
+        """Start the `otherwise` branch, which is executed if a condition fails."""
         self._is_otherwise, self._keys = True, set()
 
     def expect(self, condition: messages.Condition, field: str) -> None:
-        """Something that must hold."""
+        """Add a condition to the transaction."""
         key = key_of(condition.key, f"{field}.key")
         kind = condition.WhichOneof("expected")
         if kind is None:
-            raise invalid(field, "nothing expected of the key", "a revision or a value")
+            raise invalid(field, "a condition without an expectation", "a revision or a value")
         if kind == "value":
             self._check(Check(key, value=condition.value), field)
         else:
             self._check(Check(key, revision=condition.revision), field)
 
     def write(self, write: messages.Write, field: str, *, is_conditional: bool = True) -> None:
-        """Raises `Failure`. `is_conditional`: whether it may have a condition of its own."""
+        """Add a write, or raise `Failure`.
+
+        `is_conditional` specifies whether it may have its own condition.
+        """
         key = self._take(write.key, f"{field}.key")
         if not write.HasField("value"):
-            raise invalid(f"{field}.value", "nothing", "bytes; none of them is a value too, if it is set")
+            raise invalid(f"{field}.value", "nothing", "bytes, which may be empty but must be set")
         if len(write.value) > VALUE_BYTES_MAX:
-            expected = f"at most {VALUE_BYTES_MAX}: more is an object"
+            expected = f"at most {VALUE_BYTES_MAX}: store larger data as an object"
             raise invalid(f"{field}.value", f"{len(write.value)} bytes", expected)
         if write.HasField("if_revision"):
             if not is_conditional:
@@ -117,11 +126,11 @@ class WritePlan:
         self._do(Put(key, write.value, write.lease), Put(DETAILS + key, encoded, write.lease))
 
     def delete(self, name: str, field: str, *, if_revision: int | None = None) -> None:
-        """Raises `Failure`."""
+        """Add a deletion. Raise `Failure` if it is invalid or not allowed."""
         key = self._take(name, field)
         if if_revision is not None:
             if if_revision < 1:
-                raise invalid("if_revision", if_revision, "a revision from 1 on: a key that is there")
+                raise invalid("if_revision", if_revision, "the revision of an existing key, 1 or more")
             self._check(Check(key, revision=if_revision), "if_revision")
         self._replace(key)
         self._do(Delete(key), Delete(DETAILS + key))
@@ -129,7 +138,7 @@ class WritePlan:
     def _take(self, name: str, field: str) -> bytes:
         key = key_of(name, field)
         if key in self._keys:
-            raise invalid(field, name, "each key once in a call")
+            raise invalid(field, name, "each key only once per call")
         if len(self._keys) >= WRITES_MAX:
             raise invalid(field, f"more than {WRITES_MAX} keys", f"at most {WRITES_MAX} in one call")
         self._keys.add(key)
@@ -161,7 +170,7 @@ class WritePlan:
         self._fields.append(field)
 
     def changed(self) -> Failure:
-        """Which condition did not hold, by what the copy has now."""
+        """Return the `Failure` for the condition that did not hold, judging by the current copy."""
         if self.denial is not None:
             return self.denial
         for check, field in zip(self._checks, self._fields, strict=True):
@@ -177,7 +186,7 @@ class WritePlan:
 
 
 def changed_meanwhile() -> Failure:
-    """A key changed in the same instant, without a condition of the request on it."""
+    """Return the `Failure` for a concurrent change to a key on which the request had no condition."""
     return Failure(
-        REASON_CHANGED, "somebody else wrote the same key at the same time: read it, and try again"
+        REASON_CHANGED, "another client wrote the same key at the same time: read it and try again"
     )

@@ -1,4 +1,6 @@
-"""What only a leader does: phase 1 once for all slots, phase 2 for each, and keeping everybody up to date."""
+"""The Multi-Paxos leader role: phase 1 once for all slots, phase 2 for each slot, and catching
+up followers.
+"""
 
 from __future__ import annotations
 
@@ -27,19 +29,22 @@ from gateway.cluster.consensus.strategy import (
 
 
 class _Peer(msgspec.Struct):
-    """What a leader knows of a member."""
+    """The leader's view of one member's progress."""
 
-    told: int = 0  # phase 1: it has said what it had accepted in slots up to here
-    committed: int = 0  # it knows slots up to here as decided
-    held: int = 0  # it has accepted everything up to here in this ballot, or knows it as decided …
-    ahead: set[int] = msgspec.field(default_factory=set)  # … and these, behind a gap
-    repaired: int = 0  # the last slot that was sent again; 0 once that is confirmed
+    told: int = 0  # phase 1: the member has reported its accepted proposals up to this slot
+    committed: int = 0  # the member knows that all slots up to this one are decided
+    held: int = 0  # every slot up to this one is accepted in this ballot or known to be decided
+    ahead: set[int] = msgspec.field(default_factory=set)  # accepted slots that follow a gap after `held`
+    repaired: int = 0  # last slot that was resent; 0 once it is acknowledged
     heard_ns: int | None = None
     round: int = 0
     wants_snapshot: bool = False
 
     def take(self, slots: tuple[int, ...], committed: int) -> None:
-        """It says so itself. It knows less than before after a restart: what is decided is not on disk."""
+        """Record the progress that the member reported.
+
+        `committed` can go backwards after a restart, because the commit index is not persisted.
+        """
         if committed < self.committed:
             self.held = committed
             self.ahead.clear()
@@ -54,7 +59,7 @@ class _Peer(msgspec.Struct):
 
 
 class Leader:
-    """One ballot of one member, from its Prepare on."""
+    """Leader state for one ballot of one member, starting with its Prepare."""
 
     def __init__(
         self,
@@ -75,16 +80,17 @@ class Leader:
         self._settings: Final = settings
         self._agenda: Final = agenda
         self._is_transfer: Final = is_transfer
-        self._followers: set[NodeId] = set()  # they have said everything that they had accepted
-        self._found: dict[int, Record] = {}  # the highest proposal in each slot that somebody accepted before
+        self._followers: set[NodeId] = set()  # members that have reported all their accepted proposals
+        self._found: dict[int, Record] = {}  # highest-ballot proposal previously accepted in each slot
         self._found_last = 0
         self._next = slots.committed + 1
-        self._old = self._next  # what was proposed before it should be confirmed by now
-        self._own_slot = 0  # behind everything that may have been decided before; 0 until it is proposed
+        self._old = self._next  # slots before this one should have been acknowledged by now
+        # first slot after all that earlier leaders may have decided; 0 until it is proposed
+        self._own_slot = 0
         self._acks: dict[int, set[NodeId]] = {}
-        self._fresh: list[Record] = []  # proposed and not sent yet
-        self._waiting: deque[tuple[Kind, bytes, int]] = deque()  # (…, whose)
-        self._undecided_bytes = 0  # of what waits or is proposed
+        self._fresh: list[Record] = []  # proposed but not yet sent
+        self._waiting: deque[tuple[Kind, bytes, int]] = deque()  # (kind, data, request ID)
+        self._undecided_bytes = 0  # total size of queued and proposed entries
         self._peers: dict[NodeId, _Peer] = {}
         self._round = 0
         self._reads: Final = Reads(settings.reads_max)
@@ -96,11 +102,11 @@ class Leader:
     # Phase 1
 
     def promised(self, sender: NodeId, promise: Promise, now_ns: int) -> None:
-        """Somebody follows this ballot, and says what he had accepted: all of it, or a first part."""
+        """Handle a member's promise for this ballot, which holds all or part of its accepted proposals."""
         peer = self._peer(sender)
         peer.heard_ns = now_ns
         if promise.first > self._untold(peer) or promise.upto <= peer.told:
-            return  # a part before it is missing, or it comes again
+            return  # an earlier part is missing, or this is a duplicate
         peer.take((), max(promise.committed, peer.committed))
         for record in promise.accepted:
             if record.index >= self._next:
@@ -113,62 +119,68 @@ class Leader:
             self._prepare(sender, peer)
 
     def _find(self, record: Record) -> None:
-        """P2c: of what was accepted in a slot, the value with the highest ballot goes on."""
-        known = self._found.get(record.index)
-        if known is None or known.term < record.term:
+        """Keep the accepted value with the highest ballot for the record's slot (rule P2c)."""
+        highest = self._found.get(record.index)
+        if highest is None or highest.term < record.term:
             self._found[record.index] = record
 
     def _untold(self, peer: _Peer) -> int:
-        """The first slot that matters and of which a member has not said anything."""
+        """Return the first undecided slot that the member has not yet reported on."""
         return max(peer.told, self._slots.committed) + 1
 
     def _prepare(self, node: NodeId, peer: _Peer) -> None:
         self._agenda.say(node, Prepare(self.ballot, self._untold(peer), self._is_transfer))
 
     def follows(self, node: NodeId) -> bool:
-        """Whether phase 1 is over with a member."""
+        """Return whether phase 1 is complete with member `node`."""
         return node in self._followers
 
     def may_propose(self, slot: int) -> bool:
-        """Whether the members of that slot are known, and a majority of them has told what it accepted."""
+        """Return whether the slot's membership is known and a majority of it has completed phase 1 for the
+        slot.
+        """
         if slot > self._slots.committed + self._settings.window:
             return False
-        told = [node for node, peer in self._peers.items() if peer.told >= slot]
-        return quorum.is_quorum(self._rosters.at(slot), told)
+        reported = [node for node, peer in self._peers.items() if peer.told >= slot]
+        return quorum.is_quorum(self._rosters.at(slot), reported)
 
     @property
     def is_elected(self) -> bool:
-        """Whether phase 1 is over for the next slot."""
+        """Whether phase 1 is complete for the next slot."""
         return self._next > self._slots.committed + 1 or self.may_propose(self._next)
 
     # Phase 2
 
     def take(self, kind: Kind, data: bytes, id_: int) -> str:
-        """A command or change for the next free slot; why not, where it is not taken."""
+        """Queue a command or membership change for the next free slot.
+
+        Return the rejection reason, or an empty string if it was queued.
+        """
         if self._transfer:
-            return f"member {self._transfer} is taking over"
+            return f"leadership is being transferred to member {self._transfer}"
         if self._undecided_bytes > (most := self._settings.undecided_bytes):
-            return f"{self._undecided_bytes} bytes are undecided already, at most {most}"
+            return f"{self._undecided_bytes} bytes are already undecided, the limit is {most}"
         self._waiting.append((kind, data, id_))
         self._undecided_bytes += len(data)
         return ""
 
     def propose(self) -> None:
-        """Fill slots in order: with what may have been chosen before, then with what is new."""
+        """Fill slots in order: first with values that may already have been chosen, then with new entries."""
         while self.may_propose(self._next):
             slot = self._next
             kind, data = Kind.NOTHING, b""
-            if (found := self._found.pop(slot, None)) is not None:
-                kind, data = Kind(found.kind), found.data
+            if (recovered := self._found.pop(slot, None)) is not None:
+                kind, data = Kind(recovered.kind), recovered.data
                 self._undecided_bytes += len(data)
             elif slot <= self._found_last:
-                pass  # a gap: nothing can have been chosen there
+                pass  # a gap: no value can have been chosen in this slot
             elif not self._own_slot:
                 if quorum.is_quorum(self._rosters.at(slot), self._followers):
                     self._own_slot = slot
             elif self._waiting:
                 kind, data, _ = self._waiting.popleft()
-            elif slot > self._rosters.newest_from():  # else filled, so that new members hold soon
+            # otherwise fill with no-ops, so that a new membership takes effect soon
+            elif slot > self._rosters.newest_from():
                 return
             record = Record(kind, slot, self.ballot, data)
             self._slots.accept(record)
@@ -178,19 +190,19 @@ class Leader:
             self._next = slot + 1
 
     def send_fresh(self) -> None:
-        """What was proposed since the last time, to everybody."""
+        """Send the entries proposed since the last call to all other members."""
         if self._fresh:
             for node in self._everybody():
                 self._send(node, self._fresh)
             self._fresh = []
 
     def _everybody(self) -> frozenset[NodeId]:
-        """Those of now, and those to come."""
+        """Return the other members of the current and the upcoming membership."""
         now = quorum.everybody(self._rosters.at(self._slots.committed + 1))
         return (now | quorum.everybody(self._rosters.newest)) - {self._node}
 
     def _send(self, node: NodeId, entries: list[Record]) -> None:
-        """In messages of a bounded size."""
+        """Send `entries` to `node`, split into messages of bounded size."""
         part: list[Record] = []
         size = 0
         for entry in entries:
@@ -205,18 +217,18 @@ class Leader:
         self._agenda.say(node, Accept(self.ballot, self._slots.committed, self._round, tuple(entries)))
 
     def durable(self, slots: tuple[int, ...]) -> None:
-        """Our own acceptances of this ballot count from here on."""
+        """Count this member's own acceptance of `slots` in this ballot, now that they are durable."""
         for slot in slots:
             if slot in self._acks:
                 self._acks[slot].add(self._node)
 
-    def accepted(self, sender: NodeId, answer: Accepted, now_ns: int) -> None:
-        """Phase 2b."""
+    def accepted(self, sender: NodeId, response: Accepted, now_ns: int) -> None:
+        """Handle an `Accepted` message (phase 2b)."""
         peer = self._peer(sender)
         peer.heard_ns = now_ns
-        peer.round = max(peer.round, answer.round)
-        peer.take(answer.slots, answer.committed)
-        for slot in answer.slots:
+        peer.round = max(peer.round, response.round)
+        peer.take(response.slots, response.committed)
+        for slot in response.slots:
             if slot in self._acks:
                 self._acks[slot].add(sender)
         if 0 < peer.repaired <= peer.held:
@@ -225,9 +237,10 @@ class Leader:
             self._hand_over()
 
     def decide(self) -> Iterator[Record]:
-        """Slots that are decided now, in order: nothing is decided behind a gap.
+        """Yield the newly decided entries in slot order, stopping at the first gap.
 
-        Note that each is decided, and what it says of members, before the next is asked for.
+        The caller must mark each entry as decided, and apply any membership change in it, before requesting
+        the next.
         """
         slots = self._slots
         while (slot := slots.committed + 1) in self._acks:
@@ -235,14 +248,15 @@ class Leader:
                 break
             del self._acks[slot]
             record = slots.get(slot)
-            assert record is not None  # proposed here
+            assert record is not None  # this leader proposed it
             self._undecided_bytes -= len(record.data)
             yield record
 
     def _repair(self, node: NodeId, peer: _Peer) -> None:
-        """Send again what should be confirmed by now, under this ballot.
+        """Resend, under this ballot, the entries that should have been acknowledged by now.
 
-        What is decided can have no other value; the next part goes out once this one is confirmed.
+        This is safe for decided slots, whose value cannot change. The next chunk is sent once this one is
+        acknowledged.
         """
         peer.repaired = 0
         if peer.held < self._slots.base:
@@ -262,40 +276,46 @@ class Leader:
             peer.repaired = part[-1].index
             self._say(node, part)
 
-    def snapshot_sent(self, node: NodeId, *, is_taken: bool) -> None:  # noqa: ARG002 - looked at again either way
-        """It has it, or not: what it says of itself shows that."""
+    def snapshot_sent(self, node: NodeId, *, is_taken: bool) -> None:  # noqa: ARG002 - rechecked either way
+        """Record that a snapshot transfer has ended.
+
+        The member's next response shows whether it succeeded.
+        """
         self._peer(node).wants_snapshot = False
 
     # Time
 
     def tick(self, now_ns: int) -> bool:
-        """Heartbeats. False where this leader must step down: no majority heard it for too long."""
+        """Send heartbeats when due.
+
+        Return False if this leader must step down because no majority has responded for too long.
+        """
         if self._transfer and now_ns >= self._transfer_until_ns:
             self._transfer = NOBODY
         if now_ns >= self._quorum_ns:
             self._quorum_ns = now_ns + self._settings.election_ns
             since_ns = now_ns - self._settings.election_ns
-            heard = {
+            responsive = {
                 node
-                for node, one in self._peers.items()
-                if one.heard_ns is not None and one.heard_ns >= since_ns
+                for node, peer in self._peers.items()
+                if peer.heard_ns is not None and peer.heard_ns >= since_ns
             }
-            if not quorum.is_quorum(self._rosters.at(self._slots.committed + 1), heard | {self._node}):
+            if not quorum.is_quorum(self._rosters.at(self._slots.committed + 1), responsive | {self._node}):
                 return False
         if now_ns >= self.beat_ns:
             self._beat(now_ns)
         return True
 
     def deadline_ns(self) -> int:
-        """Of the next heartbeat, or look at who is there."""
+        """Return the time of the next heartbeat or quorum check."""
         return min(self.beat_ns, self._quorum_ns)
 
     def _beat(self, now_ns: int) -> None:
-        """A heartbeat, and what may have been lost since the last one."""
+        """Send a heartbeat and resend messages that may have been lost since the last one."""
         every_ns = self._settings.heartbeat_ns
         self.beat_ns = (now_ns // every_ns + 1) * every_ns
         if self._node not in self._followers:
-            return  # not durable yet: after a restart this ballot could be used again
+            return  # the ballot is not durable yet and could be reused after a restart
         for node in self._everybody():
             peer = self._peer(node)
             if node not in self._followers:
@@ -315,82 +335,91 @@ class Leader:
     # Reads
 
     def read(self, id_: int, by: NodeId) -> bool:
-        """Answered once a majority has confirmed this ballot. False: too many wait."""
+        """Queue a read until a majority has confirmed this ballot.
+
+        Return False if too many reads are pending.
+        """
         return self._reads.take(id_, by)
 
     def ask_rounds(self) -> None:
-        """One heartbeat for all reads that came since the last one."""
+        """Send one heartbeat round for all reads that arrived since the last round."""
         if self._has_decided() and self._reads.begin(self._round + 1, self._slots.committed):
             self._ask_round()
 
     def _has_decided(self) -> bool:
-        """Only then is everything known that was decided before."""
+        """Return whether this leader has decided a slot of its own, and so knows all earlier decisions."""
         return 0 < self._own_slot <= self._slots.committed
 
     def count_rounds(self) -> None:
-        """Reads whose heartbeat a majority has answered."""
+        """Complete the reads whose heartbeat round a majority has acknowledged."""
         confirmed = quorum.reached(self._rosters.at(self._slots.committed + 1), self._round_of)
-        for asked in self._reads.confirmed(confirmed):
-            if asked.by == self._node:
-                self._agenda.reads.append(Read(asked.id, asked.index))
+        for request in self._reads.confirmed(confirmed):
+            if request.by == self._node:
+                self._agenda.reads.append(Read(request.id, request.index))
             else:
-                self._agenda.say(asked.by, ReadAt(self.ballot, asked.id, asked.index))
+                self._agenda.say(request.by, ReadAt(self.ballot, request.id, request.index))
 
     def _round_of(self, node: NodeId) -> int:
         return self._round if node == self._node else self._peer(node).round
 
     def unanswered(self) -> list[int]:
-        """What was asked here and will not happen: reads, and commands that got no slot."""
+        """Return the IDs of local requests that will not complete: reads, and commands without a slot."""
         reads = self._reads.of(self._node)
         return [*reads, *(id_ for _, _, id_ in self._waiting if id_)]
 
     # Members and transfer
 
-    def change(self, wanted: Members, data: bytes, id_: int) -> str:
-        """New members, which hold a window later; why not, where that is so."""
-        if wanted.witnesses:
-            return "found witnesses, which this algorithm has not"
-        if problem := quorum.problem_of(wanted):
+    def change(self, members: Members, data: bytes, id_: int) -> str:
+        """Propose a new membership, which takes effect one window later.
+
+        Return the rejection reason, or an empty string.
+        """
+        if members.witnesses:
+            return "this algorithm does not support witnesses"
+        if problem := quorum.problem_of(members):
             return problem
         if not self._has_decided():
-            return "this leader has not decided anything yet, try again"
+            return "this leader has not decided any entry yet, try again"
         undecided = [record.kind for record in self._slots.since(self._slots.committed + 1)]
         undecided += [kind for kind, _, _ in self._waiting]
         if Kind.MEMBERS in undecided or self._rosters.newest_from() > self._slots.committed:
-            return "another change is under way"
+            return "another membership change is in progress"
         return self.take(Kind.MEMBERS, data, id_)
 
     def transfer(self, change: Transfer, now_ns: int) -> str:
-        """Let another member take over; why not, where that is so."""
+        """Start transferring leadership to another member.
+
+        Return the rejection reason, or an empty string.
+        """
         if change.to == self._node:
-            return f"member {change.to} leads already"
+            return f"member {change.to} is already the leader"
         if change.to not in self._rosters.at(self._slots.committed + 1).voters:
-            return f"member {change.to} cannot lead: it is no voter"
+            return f"member {change.to} cannot lead: it is not a voter"
         self._transfer = change.to
         self._transfer_until_ns = now_ns + self._settings.election_ns
         self._hand_over()
         return ""
 
     def _hand_over(self) -> None:
-        """Once it has everything: nothing new is taken meanwhile."""
+        """Send `TakeOver` once the transfer target has all entries. New proposals are rejected meanwhile."""
         if self._peer(self._transfer).held + 1 == self._next:
             self._agenda.say(self._transfer, TakeOver(self.ballot))
 
     def leave(self) -> None:
-        """Whoever has most of it all goes on."""
+        """Hand leadership to the most up-to-date voter."""
         voters = self._rosters.at(self._slots.committed + 1).voters
         self._agenda.say(max(voters, key=lambda node: self._peer(node).held), TakeOver(self.ballot))
 
     @property
     def may_leave(self) -> bool:
-        """Whether the members that hold now leave us out, and a majority of them knows that it decides."""
+        """Whether the current membership excludes this member and a majority knows that it is in effect."""
         slot = self._slots.committed + 1
         members = self._rosters.at(slot)
         if self._node in members.voters:
             return False
-        known = self._rosters.start(slot) - 1
+        previous_slot = self._rosters.start(slot) - 1
         return quorum.is_quorum(
-            members, [node for node, one in self._peers.items() if one.committed >= known]
+            members, [node for node, peer in self._peers.items() if peer.committed >= previous_slot]
         )
 
     def _peer(self, node: NodeId) -> _Peer:

@@ -1,4 +1,4 @@
-"""What Multi-Paxos members say: phase 1 for all slots at once, phase 2 for many of them in one message."""
+"""Multi-Paxos messages. Phase 1 covers all slots at once; a phase 2 message can carry many slots."""
 
 from __future__ import annotations
 
@@ -10,30 +10,32 @@ from gateway.cluster.consensus.strategy import Record
 
 
 class Prepare(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Phase 1a for every slot from `first` on."""
+    """Phase 1a request for all slots from `first` onwards."""
 
     ballot: int
     first: int
-    is_transfer: bool = False  # the leader wants it: to have heard of a leader is no reason to be silent
+    is_transfer: bool = False  # leadership transfer: respond even if the current leader is still alive
 
 
 class Promise(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Phase 1b: what was accepted in slots `first` to `upto`; what comes behind is asked for next.
+    """Phase 1b response: the proposals accepted in slots `first` to `upto`.
 
-    `committed`: decided here, so that nobody falls behind it.
+    Later slots are requested next. `committed` is the sender's commit index, so that no member falls behind
+    it.
     """
 
     ballot: int
     committed: int
     first: int
-    upto: int  # `slots.ENDLESS`: in all that there are
+    upto: int  # `slots.ENDLESS` means all remaining slots
     accepted: tuple[Record, ...]
 
 
 class Accept(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """Phase 2a for each of `entries`, all of this ballot; without any it is a heartbeat.
+    """Phase 2a request for `entries`, all in this ballot. Without entries it is a heartbeat.
 
-    Up to `committed` everything is decided. `round` comes back, and so proves when this leader still was one.
+    All slots up to `committed` are decided. `round` is echoed in the response, which proves that the sender
+    was still the leader at that time.
     """
 
     ballot: int
@@ -43,7 +45,7 @@ class Accept(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class Accepted(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Phase 2b: these slots, durably. `committed`: applied in order up to there."""
+    """Phase 2b response: `slots` are durably accepted. `committed` is the sender's gap-free commit index."""
 
     ballot: int
     slots: tuple[int, ...]
@@ -52,26 +54,26 @@ class Accepted(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 
 class Outbid(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """A higher ballot was promised."""
+    """Rejection: the sender has promised a higher ballot."""
 
     ballot: int
 
 
 class TakeOver(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Begin phase 1 at once."""
+    """Leadership transfer: the receiver should start phase 1 immediately."""
 
     ballot: int
 
 
 class AskRead(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """A member asks the leader for an index to read at."""
+    """A member's request to the leader for a read index."""
 
     ballot: int
     id: int
 
 
 class ReadAt(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """Answer to `AskRead`; index 0: not now."""
+    """Response to `AskRead`. Index 0 means that the read cannot be served now."""
 
     ballot: int
     id: int

@@ -1,8 +1,8 @@
-"""Multi-Paxos: one member of one group. Implements `Strategy`.
+"""Multi-Paxos state machine for one member of one group. Implements `Strategy`.
 
-Each slot is an instance of classic Paxos (Lamport, "Paxos Made Simple", section 2.2): phase 1 is done once
-for all slots that are not decided, phase 2 for each of them (section 3). Ballots are unique to a member, and
-a new one is durable before anybody hears of it, so that none is used again after a restart.
+Each slot is an instance of classic Paxos (Lamport, "Paxos Made Simple", section 2.2): phase 1 runs once for
+all undecided slots, phase 2 for each slot (section 3). Ballots are unique to a member, and a new ballot is
+made durable before it is sent, so that none is reused after a restart.
 """
 
 from __future__ import annotations
@@ -49,10 +49,13 @@ from gateway.core.errors import LocalProtocolError
 
 
 class MultiPaxos:
-    """Acceptor, learner and, while it leads, proposer. See `Strategy` for the verbs."""
+    """Paxos acceptor, learner and, while it is the leader, proposer. See `Strategy` for the methods."""
 
     def __init__(self, id: NodeId, saved: Saved, settings: Settings, *, seed: int, now_ns: int) -> None:  # noqa: A002
-        """`seed`: other members get other ones, so that their time-outs differ."""
+        """Initialise the member.
+
+        `seed` must differ between members so that their election timeouts differ.
+        """
         self._id: Final = id
         self._settings: Final = settings
         self._chance: Final = SplitMix64(seed)
@@ -61,10 +64,10 @@ class MultiPaxos:
         self._promised = saved.promised
         self._agenda: Final = Agenda[tuple[int, tuple[int, ...]]]()
         self._leader: Leader | None = None
-        self._followed = NOBODY  # who leads, as far as we know
-        self._handed = saved.slots.base  # given out to be applied
+        self._followed = NOBODY  # the current leader, as far as this member knows
+        self._handed = saved.slots.base  # last slot handed out to be applied
         self._applied = saved.slots.base
-        self._writing: dict[int, int] = {}  # slot → writes of it that are not durable yet
+        self._writing: dict[int, int] = {}  # slot → number of its writes that are not yet durable
         self._errands: Final = PendingReads(settings.reads_max, settings.election_ns)
         self._heard_ns = now_ns
         self._election_ns = 0
@@ -82,25 +85,25 @@ class MultiPaxos:
             handle(self, sender, message, now_ns)
 
     def _on_prepare(self, sender: NodeId, message: Prepare, now_ns: int) -> None:
-        """Phase 1b, in parts where it is much."""
+        """Respond to a Prepare with a Promise (phase 1b), in several parts if it is large."""
         if message.ballot < self._promised:
             self._agenda.say(sender, Outbid(self._promised))
             return
         if message.ballot > self._promised and not message.is_transfer and self._hears_leader(now_ns):
             return
         if message.first <= self._slots.base:
-            return  # what was decided there is in a snapshot only
+            return  # these decided slots exist only in a snapshot
         self._follow(message.ballot, now_ns)
         accepted, upto = self._slots.part(message.first, self._settings.message_bytes)
-        told = Promise(message.ballot, self._slots.committed, message.first, upto, accepted)
-        self._agenda.promise(sender, told)
+        promise = Promise(message.ballot, self._slots.committed, message.first, upto, accepted)
+        self._agenda.promise(sender, promise)
 
     def _on_promise(self, sender: NodeId, message: Promise, now_ns: int) -> None:
         if self._leader is not None and message.ballot == self._leader.ballot:
             self._leader.promised(sender, message, now_ns)
 
     def _on_accept(self, sender: NodeId, message: Accept, now_ns: int) -> None:
-        """Phase 2b, for all entries of the message."""
+        """Accept all entries of the message and acknowledge them (phase 2b)."""
         if message.ballot < self._promised:
             self._agenda.say(sender, Outbid(self._promised))
             return
@@ -113,22 +116,22 @@ class MultiPaxos:
                 self._agenda.records.append(record)
         self._learn(message)
         slots = tuple(record.index for record in message.entries)
-        answer = Accepted(message.ballot, slots, self._slots.committed, message.round)
+        response = Accepted(message.ballot, slots, self._slots.committed, message.round)
         if slots:
-            self._agenda.promise(sender, answer)
+            self._agenda.promise(sender, response)
         else:
-            self._agenda.say(sender, answer)
+            self._agenda.say(sender, response)
 
     def _learn(self, message: Accept) -> None:
-        """A slot is decided here once the leader says so and we hold what it proposed.
+        """Advance the commit index towards the leader's.
 
-        No other ballot's value.
+        A slot counts as decided only if the local value was accepted in the leader's ballot.
         """
         slots = self._slots
         while slots.committed < message.committed:
             record = slots.get(slots.committed + 1)
             if record is None or record.term != message.ballot:
-                return  # a gap: the leader hears how far we are, and fills it
+                return  # a gap: the leader fills it when it learns this member's progress
             self._decided(record)
 
     def _decided(self, record: Record) -> None:
@@ -142,7 +145,10 @@ class MultiPaxos:
             self._leader.count_rounds()
 
     def _on_outbid(self, sender: NodeId, message: Outbid, now_ns: int) -> None:
-        """Somebody bid higher. A leader bids again where that was a single member, which did not hear it."""
+        """Handle a higher ballot.
+
+        A leader campaigns again if the ballot is the sender's own, as that member only missed it.
+        """
         if message.ballot <= self._promised:
             return
         if self._followed == self._id and sender == leader_of(message.ballot) and self._may_lead():
@@ -164,9 +170,9 @@ class MultiPaxos:
         if message.index:
             self._agenda.reads.append(Read(message.id, message.index))
         else:
-            self._refuse(message.id, "the leader cannot answer now")
+            self._refuse(message.id, "the leader cannot serve the read now")
 
-    # Who leads
+    # Leadership
 
     def _hears_leader(self, now_ns: int) -> bool:
         return self._followed == self._id or now_ns < self._heard_ns + self._settings.election_ns
@@ -175,7 +181,7 @@ class MultiPaxos:
         return self._rosters.may_lead(self._id, self._slots.committed + 1)
 
     def _campaign(self, now_ns: int, *, above: int, is_transfer: bool = False) -> None:
-        """Phase 1a, under a ballot that is durable before it is used."""
+        """Start phase 1a with a new ballot, which is made durable before it is used."""
         ballot = ballot_of(round_of(above) + 1, self._id)
         self._follow(ballot, now_ns)
         self._leader = Leader(
@@ -193,7 +199,7 @@ class MultiPaxos:
             self._agenda.promise(node, Prepare(ballot, first, is_transfer))
 
     def _follow(self, ballot: int, now_ns: int) -> None:
-        """Promise a ballot; whoever led a lower one does no longer."""
+        """Promise `ballot`, and step down if this member leads with a lower one."""
         if ballot > self._promised:
             self._promised = ballot
             self._agenda.records.append(Record(Kind.STATE, 0, ballot))
@@ -205,7 +211,7 @@ class MultiPaxos:
     def _step_down(self) -> None:
         assert self._leader is not None
         for id_ in self._leader.unanswered():
-            self._refuse(id_, "this member leads no more")
+            self._refuse(id_, "this member is no longer the leader")
         self._leader = None
 
     def _set_followed(self, leader: NodeId) -> None:
@@ -215,8 +221,8 @@ class MultiPaxos:
 
     def _wait_for_leader(self, now_ns: int) -> None:
         alone = quorum.all_voters(self._rosters.at(self._slots.committed + 1)) == {self._id}
-        patience_ns = self._settings.election_ns + self._chance.below(self._settings.election_ns)
-        self._election_ns = now_ns + (0 if alone else patience_ns)
+        timeout_ns = self._settings.election_ns + self._chance.below(self._settings.election_ns)
+        self._election_ns = now_ns + (0 if alone else timeout_ns)
 
     # Time
 
@@ -239,21 +245,21 @@ class MultiPaxos:
                 self._set_followed(NOBODY)
                 self._wait_for_leader(now_ns)
 
-    # What is asked of us
+    # Requests
 
-    def _refuse(self, id: int, reason: str) -> None:  # noqa: A002 - the field's word
+    def _refuse(self, id: int, reason: str) -> None:  # noqa: A002 - matches the field name
         self._agenda.events.append(Refused(id, reason, self._followed))
 
-    def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002, ARG002 - the protocol's
+    def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002, ARG002 - Strategy signature
         """As `Strategy.propose`."""
-        lead = self._leader if self._followed == self._id else None
-        reason = "this member does not lead" if lead is None else lead.take(Kind.COMMAND, data, id)
+        leader = self._leader if self._followed == self._id else None
+        reason = "this member is not the leader" if leader is None else leader.take(Kind.COMMAND, data, id)
         if reason:
             self._refuse(id, reason)
 
     def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.read_index`."""
-        too_many = f"{self._settings.reads_max} reads wait already"
+        too_many = f"{self._settings.reads_max} reads are already pending"
         self._give_up(now_ns)
         if self._leader is not None:
             if not self._leader.read(id, self._id):
@@ -267,12 +273,12 @@ class MultiPaxos:
 
     def _give_up(self, now_ns: int) -> None:
         for id_ in self._errands.late(now_ns):
-            self._refuse(id_, "the leader did not answer")
+            self._refuse(id_, "the leader did not respond")
 
     def reconfigure(self, change: Members | Transfer, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.reconfigure`."""
         if self._leader is None:
-            reason = "this member does not lead"
+            reason = "this member is not the leader"
         elif isinstance(change, Transfer):
             reason = self._leader.transfer(change, now_ns)
         else:
@@ -280,7 +286,7 @@ class MultiPaxos:
         if reason:
             self._refuse(id, reason)
 
-    # What was done
+    # Completion callbacks
 
     def persisted(self, ready_id: int) -> None:
         """As `Strategy.persisted`."""
@@ -297,7 +303,7 @@ class MultiPaxos:
                 self._leader.durable(slots)
 
     def _promise_own(self, ballot: int) -> None:
-        """Phase 1b of ourselves, once the ballot is durable."""
+        """Deliver this member's own promise (phase 1b) once the ballot is durable."""
         assert self._leader is not None
         committed = self._slots.committed
         accepted = tuple(self._slots.since(committed + 1))
@@ -328,7 +334,7 @@ class MultiPaxos:
         self._agenda.promise(sender, Accepted(term, (), self._slots.committed, 0))
 
     def entries_loaded(self, load: Load, entries: Sequence[Record], now_ns: int) -> None:
-        """Nothing is ever asked for: entries are in memory, or in a snapshot."""
+        """Do nothing. Entries are in memory or in a snapshot, so a load is never requested."""
 
     def carry(self) -> tuple[Record, ...]:
         """As `Strategy.carry`."""
@@ -348,23 +354,23 @@ class MultiPaxos:
             self._leader.snapshot_sent(peer, is_taken=is_taken)
 
     def unreachable(self, peer: NodeId) -> None:
-        """Heartbeats repeat what was not answered."""
+        """Do nothing. Heartbeats resend unacknowledged messages."""
 
-    # What to do
+    # Output
 
-    def ready(self, now_ns: int) -> Ready | None:  # noqa: ARG002 - the protocol's
+    def ready(self, now_ns: int) -> Ready | None:  # noqa: ARG002 - required by the protocol
         """As `Strategy.ready`."""
-        lead = self._leader
-        if lead is not None:
-            for record in lead.decide():
+        leader = self._leader
+        if leader is not None:
+            for record in leader.decide():
                 self._decided(record)
-            lead.propose()
-            if lead.is_elected:
+            leader.propose()
+            if leader.is_elected:
                 self._set_followed(self._id)
-                lead.ask_rounds()
-                lead.send_fresh()
-            if lead.may_leave:
-                lead.leave()
+                leader.ask_rounds()
+                leader.send_fresh()
+            if leader.may_leave:
+                leader.leave()
                 self._step_down()
                 self._set_followed(NOBODY)
         committed = self._take_committed()
@@ -376,19 +382,19 @@ class MultiPaxos:
         return self._agenda.take(committed, (self._promised, slots))
 
     def _take_committed(self) -> tuple[Record, ...]:
-        """Entries to be applied: decided, without a gap, and durable here."""
-        found: list[Record] = []
+        """Return the next entries to apply: decided, contiguous and locally durable."""
+        entries: list[Record] = []
         if self._handed == self._slots.committed:
             return ()
         fresh = {record.index for record in self._agenda.records}
-        while self._handed < self._slots.committed and len(found) < self._settings.apply_entries:
+        while self._handed < self._slots.committed and len(entries) < self._settings.apply_entries:
             record = self._slots.get(self._handed + 1)
-            assert record is not None  # decided slots are kept until they are in a snapshot
+            assert record is not None  # decided slots are kept until a snapshot covers them
             if record.index in self._writing or record.index in fresh:
                 break
             self._handed = record.index
-            found.append(record)
-        return tuple(found)
+            entries.append(record)
+        return tuple(entries)
 
     def audit(self) -> Audit:
         """As `Strategy.audit`."""

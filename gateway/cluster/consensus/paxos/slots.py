@@ -1,4 +1,4 @@
-"""What one acceptor has accepted, slot by slot, and which members hold in which slot."""
+"""An acceptor's accepted proposals by slot, and the membership in effect for each slot."""
 
 from __future__ import annotations
 
@@ -10,86 +10,88 @@ import msgspec
 from gateway.cluster.consensus.strategy import ENTRY_KIND_MAX, Kind, Members, NodeId, Record, Snapshot
 from gateway.core.errors import InvariantError
 
-OVERHEAD_BYTES: Final = 64  # that an entry takes besides its data, about
-ENDLESS: Final = (1 << 63) - 1  # behind every slot
+OVERHEAD_BYTES: Final = 64  # approximate size of an entry excluding its data
+ENDLESS: Final = (1 << 63) - 1  # greater than any slot number
 _NODE_BITS: Final = 32
 _MEMBERS: Final = msgspec.msgpack.Decoder(Members)
 _CHANGES: Final = msgspec.msgpack.Decoder(tuple[tuple[int, Members], ...])
 
 
 def ballot_of(round_: int, node: int) -> int:
-    """Unique to a member: rounds are compared first, then members."""
+    """Return the ballot of `node` in a round. Ballots are unique and ordered by round, then by member."""
     return round_ << _NODE_BITS | node
 
 
 def size_of(record: Record) -> int:
-    """Bytes it takes, about."""
+    """Return the approximate size of `record` in bytes."""
     return OVERHEAD_BYTES + len(record.data)
 
 
 def round_of(ballot: int) -> int:
-    """Its round."""
+    """Return the round number of `ballot`."""
     return ballot >> _NODE_BITS
 
 
 def leader_of(ballot: int) -> int:
-    """Whose it is; 0 of none."""
+    """Return the member that owns `ballot`, or 0 for no ballot."""
     return ballot & ((1 << _NODE_BITS) - 1)
 
 
 class SlotMemberships:
-    """Members decided in slot s hold from slot s + window on.
+    """Membership history by slot. A membership decided in slot s takes effect at slot s + window.
 
-    So whoever has decided all slots up to some point knows the members of the next `window` ones ("Paxos Made
-    Simple", section 3: a server can get alpha commands ahead).
+    A member that has decided all slots up to some point therefore knows the membership of the next `window`
+    slots ("Paxos Made Simple", section 3: a server can get alpha commands ahead).
     """
 
     def __init__(self, members: Members, window: int) -> None:
         self.window: Final = window
-        self._changes: list[tuple[int, Members]] = [(0, members)]  # (the first slot that they hold in, who)
+        self._changes: list[tuple[int, Members]] = [(0, members)]  # (first slot in effect, membership)
 
     def at(self, slot: int) -> Members:
-        """Who decides in that slot."""
+        """Return the membership in effect for `slot`."""
         return next(members for start, members in reversed(self._changes) if start <= slot)
 
     def start(self, slot: int) -> int:
-        """The first slot of those that decide in that slot."""
+        """Return the slot at which the membership in effect for `slot` started."""
         return next(start for start, _ in reversed(self._changes) if start <= slot)
 
     def may_lead(self, node: NodeId, slot: int) -> bool:
-        """Whether it decides in that slot, or did before the last change.
+        """Return whether `node` is a voter for `slot`, or was one before the last change.
 
-        New members may not have heard yet that they are some: then it is for an old one to tell them.
+        New members may not know yet that they were added, in which case an old member has to inform them.
         """
-        held = [members for start, members in self._changes if start <= slot]
-        return any(node in members.voters for members in held[-2:])
+        memberships = [members for start, members in self._changes if start <= slot]
+        return any(node in members.voters for members in memberships[-2:])
 
     @property
     def newest(self) -> Members:
-        """The last that were decided, whether they hold yet or not."""
+        """The most recently decided membership, whether or not it is in effect yet."""
         return self._changes[-1][1]
 
     def newest_from(self) -> int:
-        """The first slot that the newest hold in."""
+        """Return the slot at which the newest membership takes effect."""
         return self._changes[-1][0]
 
     def decide(self, record: Record) -> None:
-        """New members were decided."""
+        """Record a decided membership change."""
         self._changes.append((record.index + self.window, _MEMBERS.decode(record.data)))
 
     def save(self, slot: int) -> bytes:
-        """What a snapshot after `slot` must know: the last change, and those to come."""
-        known = [change for change in self._changes if change[0] <= slot + self.window]
-        held = sum(start <= slot + 1 for start, _ in known)
-        return msgspec.msgpack.encode(known[max(0, held - 2) :])
+        """Encode the membership history for a snapshot taken after `slot`: the last change and
+        pending ones.
+        """
+        decided = [change for change in self._changes if change[0] <= slot + self.window]
+        in_effect = sum(start <= slot + 1 for start, _ in decided)
+        return msgspec.msgpack.encode(decided[max(0, in_effect - 2) :])
 
     def load(self, snapshot: Snapshot) -> None:
-        """The other way."""
+        """Restore the membership history from `snapshot`. The inverse of `save`."""
         self._changes = list(_CHANGES.decode(snapshot.data)) if snapshot.data else [(0, snapshot.members)]
 
 
 class Slots:
-    """Accepted proposals above `base`. Up to `committed` all are decided, without a gap."""
+    """Accepted proposals for the slots above `base`. All slots up to `committed` are decided."""
 
     def __init__(self) -> None:
         self.base = 0
@@ -98,21 +100,24 @@ class Slots:
         self._accepted: dict[int, Record] = {}
 
     def get(self, slot: int) -> Record | None:
-        """The proposal accepted last."""
+        """Return the proposal most recently accepted in `slot`, or None."""
         return self._accepted.get(slot)
 
     def accept(self, record: Record) -> None:
-        """A proposal takes the place of what was accepted in its slot. Raises where that was decided."""
+        """Store a proposal, replacing the one in its slot.
+
+        Raise `InvariantError` if a decided value would change.
+        """
         before = self._accepted.get(record.index)
         if before is not None:
             is_same = (before.kind, before.data) == (record.kind, record.data)
             if record.index <= self.committed and not is_same:
-                raise InvariantError(f"paxos: slot {record.index} is decided, and would be changed")
+                raise InvariantError(f"paxos: attempt to change decided slot {record.index}")
         self._accepted[record.index] = record
         self.last = max(self.last, record.index)
 
     def since(self, first: int) -> Iterator[Record]:
-        """What was accepted from there on, gaps left out."""
+        """Iterate over the accepted proposals from slot `first` onwards, skipping gaps."""
         return (self._accepted[slot] for slot in self._between(first, self.last) if slot in self._accepted)
 
     def _between(self, first: int, last: int) -> Iterable[int]:
@@ -122,20 +127,20 @@ class Slots:
         return sorted(slot for slot in self._accepted if first <= slot <= last)
 
     def part(self, first: int, bytes_max: int) -> tuple[tuple[Record, ...], int]:
-        """The first of them, at least one, up to so many bytes.
+        """Return accepted proposals from slot `first`, up to `bytes_max` bytes but at least one.
 
-        With the slot up to which that is all.
+        Also return the last slot that the result covers completely.
         """
-        found: list[Record] = []
+        records: list[Record] = []
         for record in self.since(first):
             bytes_max -= size_of(record)
-            if bytes_max < 0 and found:
-                return tuple(found), record.index - 1
-            found.append(record)
-        return tuple(found), ENDLESS
+            if bytes_max < 0 and records:
+                return tuple(records), record.index - 1
+            records.append(record)
+        return tuple(records), ENDLESS
 
     def compact(self, upto: int) -> None:
-        """A snapshot has them."""
+        """Discard the slots up to `upto`, which a snapshot covers."""
         for slot in self._between(self.base + 1, min(upto, self.last)):
             self._accepted.pop(slot, None)
         self.base = max(self.base, upto)
@@ -144,7 +149,7 @@ class Slots:
 
 
 class Saved:
-    """What a member finds in its log: implements `Fold`."""
+    """Paxos state recovered from a member's log. Implements `Fold`."""
 
     def __init__(self, members: Members, *, window: int) -> None:
         self.promised = 0
@@ -152,7 +157,7 @@ class Saved:
         self.rosters = SlotMemberships(members, window)
 
     def add(self, record: Record) -> None:
-        """One more, oldest first. Raises `InvariantError` for one that is none of Paxos'."""
+        """Replay one record, oldest first. Raise `InvariantError` if it is not a Paxos record."""
         if record.kind <= ENTRY_KIND_MAX:
             self.promised = max(self.promised, record.term)
             if record.index > self.slots.base:
@@ -162,9 +167,9 @@ class Saved:
         elif record.kind == Kind.BASE:
             self.slots.compact(record.index)
         else:
-            raise InvariantError(f"paxos log: a record of kind {record.kind} in slot {record.index}")
+            raise InvariantError(f"paxos log: unexpected record of kind {record.kind} in slot {record.index}")
 
     def settle(self, snapshot: Snapshot) -> None:
-        """The newest durable snapshot."""
+        """Apply the newest durable snapshot to the recovered state."""
         self.slots.compact(snapshot.index)
         self.rosters.load(snapshot)

@@ -1,4 +1,7 @@
-"""The three phases of section 4.2: pre-prepare, prepare, commit; each vote is durable before it is cast."""
+"""The three PBFT phases (section 4.2): pre-prepare, prepare and commit.
+
+Each vote is durable before it is sent.
+"""
 
 from __future__ import annotations
 
@@ -22,12 +25,12 @@ from gateway.cluster.consensus.pbft.slots import Slot, Slots
 from gateway.cluster.consensus.pbft.views import Views
 from gateway.cluster.consensus.strategy import Kind, NodeId, Record
 
-RESENT_MAX: Final = 32  # slots at once, to a member that misses something
+RESENT_MAX: Final = 32  # maximum number of slots resent at once to a lagging member
 RESENT_BYTES: Final = 1 << 20
 
 
 class Agreement:
-    """On a digest for each slot."""
+    """The three-phase protocol that agrees on a batch digest for each slot."""
 
     def __init__(
         self,
@@ -38,16 +41,16 @@ class Agreement:
         agenda: Agenda[Any],
         judge: Callable[[bytes], bool],
     ) -> None:
-        """`judge(batch)`: whether a primary may propose it."""
+        """Initialise the protocol. `judge(batch)` returns whether a primary may propose the batch."""
         self.slots: Final = slots
-        self.fresh: list[Claim] = []  # our commits that are not durable yet
+        self.fresh: list[Claim] = []  # this member's commits that are not yet durable
         self._member: Final = member
         self._views: Final = views
         self._authenticator: Final = authenticator
         self._agenda: Final = agenda
         self._judge: Final = judge
         self._has_vote: Final = member in views.members
-        for slot in slots.above(slots.stable):  # what we said before a restart holds
+        for slot in slots.above(slots.stable):  # votes cast before a restart remain binding
             if slot.prepared is not None:
                 slot.commits[member] = slot.prepared
             if slot.view == views.view:
@@ -55,13 +58,13 @@ class Agreement:
                 slots.last = max(slots.last, slot.number)
 
     def step(self, sender: NodeId, message: Any) -> None:
-        """One of the messages below."""
+        """Dispatch an agreement message to its handler."""
         self._HANDLERS[type(message)](self, sender, message)
 
     # Pre-prepare
 
     def propose(self, number: int, batch: bytes) -> None:
-        """As the primary of this view."""
+        """Propose `batch` for slot `number` as the primary of the current view."""
         slot = self.slots.at(number)
         digest = digest_of(batch)
         slot.propose(self._views.view, digest)
@@ -70,7 +73,7 @@ class Agreement:
         self._authenticator.promise(PrePrepare(slot.view, number, digest, batch))
 
     def on_pre_prepare(self, sender: NodeId, message: PrePrepare) -> None:
-        """A backup accepts it under the four conditions of section 4.2."""
+        """Accept a pre-prepare as a backup if it meets the four conditions of section 4.2."""
         views = self._views
         if (
             not views.is_active
@@ -86,12 +89,13 @@ class Agreement:
                 return
             slot.propose(message.view, message.digest)
         elif slot.digest != message.digest or slot.is_taken:
-            return  # it has accepted one "for view v and sequence number n containing a different digest"
+            # already accepted a pre-prepare "for view v and sequence number n containing a different digest"
+            return
         slot.batches[message.digest] = message.batch
         self._take(slot)
 
     def begin(self, first: int, chosen: Sequence[bytes]) -> None:
-        """A new view: its primary has pre-prepared these, all at once."""
+        """Start a new view whose primary has pre-prepared the digests `chosen`, from slot `first`."""
         slots = self.slots
         for slot in slots.above(slots.stable):
             slot.prepares.clear()
@@ -104,7 +108,9 @@ class Agreement:
                     self._take(slot)
 
     def recall(self, first: int, chosen: Sequence[bytes]) -> None:
-        """A restart in this view: what it began with, its primary can still not change."""
+        """Restore the current view's initial digests after a restart, so that its primary
+        cannot change them.
+        """
         for number, digest in enumerate(chosen, first):
             if number > self.slots.stable and self.slots.at(number).view < self._views.view:
                 self.slots.at(number).propose(self._views.view, digest)
@@ -112,7 +118,7 @@ class Agreement:
 
     def _take(self, slot: Slot) -> None:
         claim = Claim(slot.number, slot.view, slot.digest)
-        if slot.digest in slot.seen:  # then the batch is in our log
+        if slot.digest in slot.seen:  # the batch is already in the local log
             self._agenda.records.append(saved.seen(claim))
         else:
             batch = slot.batches[slot.digest]
@@ -127,7 +133,7 @@ class Agreement:
     # Prepare and commit
 
     def on_prepare(self, sender: NodeId, message: Prepare) -> None:
-        """The first one of each member counts."""
+        """Record a prepare vote. Only the first vote of each member counts."""
         views = self._views
         if views.is_active and message.view == views.view and self.slots.is_within(message.slot):
             slot = self.slots.at(message.slot)
@@ -150,24 +156,29 @@ class Agreement:
             self.fresh.append(claim)
 
     def on_commit(self, sender: NodeId, message: Commit) -> None:
-        """Of any view: a quorum of them proves what was decided, to whoever missed that view too."""
+        """Record a commit vote from any view.
+
+        A quorum proves the decision even to a member that missed the view.
+        """
         if self.slots.is_within(message.slot):
             self._count(sender, Claim(message.slot, message.view, message.digest))
 
     def persisted(self, claims: Sequence[Claim]) -> None:
-        """Our own commits count from now on."""
+        """Count this member's own commits, now that they are durable."""
         for claim in claims:
             if self.slots.is_within(claim.slot):
                 self._count(self._member, claim)
 
     def _count(self, member: NodeId, claim: Claim) -> None:
         commits = self.slots.at(claim.slot).commits
-        known = commits.get(member)
-        if known is None or known.view < claim.view:
+        previous = commits.get(member)
+        if previous is None or previous.view < claim.view:
             commits[member] = claim
 
     def decided(self, number: int) -> bytes | None:
-        """The batch of that slot, to be carried out now; None while it is not decided, or not here."""
+        """Return the batch to execute for slot `number`, or None if it is undecided or not
+        available locally.
+        """
         slot = self.slots.get(number)
         if slot is None:
             return None
@@ -178,14 +189,14 @@ class Agreement:
         return slot.batches[digest]
 
     def on_done(self, sender: NodeId, message: Done) -> None:
-        """The first word of each member counts."""
+        """Record that a member has executed a slot. Only its first report counts."""
         if self.slots.is_within(message.slot):
             self.slots.at(message.slot).done.setdefault(sender, message.digest)
 
-    # What got lost
+    # Recovery from lost messages
 
     def missing(self) -> WantBatch | None:
-        """The first batch of which we know the digest only."""
+        """Return a request for the first batch of which only the digest is known, or None."""
         for slot in self.slots.above(self.slots.stable):
             digest = slot.decided(self._views.quorum, self._views.faults)
             if digest is None and slot.view == self._views.view:
@@ -195,14 +206,14 @@ class Agreement:
         return None
 
     def on_want_batch(self, sender: NodeId, message: WantBatch) -> None:
-        """Whoever has it helps."""
+        """Send the requested batch if this member has it."""
         slot = self.slots.get(message.slot)
         batch = None if slot is None else slot.batches.get(message.digest)
         if batch is not None:
             self._authenticator.say(GotBatch(message.slot, batch), sender)
 
-    def on_got_batch(self, sender: NodeId, message: GotBatch) -> None:  # noqa: ARG002 - one shape for all
-        """Taken where its digest is what we miss."""
+    def on_got_batch(self, sender: NodeId, message: GotBatch) -> None:  # noqa: ARG002 - handler signature
+        """Store a received batch if its digest matches a missing one."""
         slot = self.slots.get(message.slot)
         if slot is None:
             return
@@ -215,7 +226,9 @@ class Agreement:
             self._take(slot)
 
     def resend(self, to: NodeId, after: int) -> None:
-        """What we said of the next slots, to a member that does not get on; or say soon: it may be new."""
+        """Resend this member's messages for the slots after `after` to a member that is stalled or may be
+        new.
+        """
         views, size = self._views, 0
         for slot in self.slots.above(after):
             if slot.number > after + RESENT_MAX or size > RESENT_BYTES:

@@ -1,4 +1,4 @@
-"""Messages get a code for each receiver: nobody else can have made or changed them."""
+"""Message authentication: each message carries a MAC per receiver, so it cannot be forged or altered."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from gateway.core.decoding import DECODE_ERRORS
 
 
 class Authenticator:
-    """Says things at once, or promises them: then they go out once everything until now is durable."""
+    """Sends authenticated messages, either immediately or once all earlier writes are durable."""
 
     def __init__(self, others: Iterable[NodeId], keys: Keys, agenda: Agenda[Any]) -> None:
         self.others: Final = tuple(others)
@@ -22,27 +22,30 @@ class Authenticator:
         self._agenda: Final = agenda
 
     def say(self, message: Message, *to: NodeId) -> None:
-        """To these, or to all."""
+        """Send `message` immediately to the members `to`, or to all others if none are given."""
         for node, sealed in self._seal(message, to or self.others):
             self._agenda.say(node, sealed)
 
     def promise(self, message: Message, *to: NodeId) -> None:
-        """The same, once all that was written before is durable: for what must never be said otherwise."""
+        """Like `say`, but send once all earlier writes are durable.
+
+        Use it for messages that must never be contradicted.
+        """
         for node, sealed in self._seal(message, to or self.others):
             self._agenda.promise(node, sealed)
 
     def _seal(self, message: Message, nodes: Iterable[NodeId]) -> Iterator[tuple[NodeId, Sealed]]:
         body = ENCODER.encode(message)
         for node in nodes:
-            with suppress(KeyError):  # a quorum took him in, and his key is not known here yet
+            with suppress(KeyError):  # a quorum added this member, but its key is not known here yet
                 yield node, Sealed(body, self._keys.code(node, body))
 
     def open(self, sender: NodeId, message: Any) -> Message | None:
-        """What somebody said; None where it was not him, or nothing we know."""
+        """Verify and decode a received message. Return None if authentication or decoding fails."""
         if not isinstance(message, Sealed) or not self._keys.is_code(sender, message.body, message.code):
             return None
         try:
-            found: Message = DECODER.decode(message.body)
+            decoded: Message = DECODER.decode(message.body)
         except DECODE_ERRORS:
             return None
-        return found
+        return decoded

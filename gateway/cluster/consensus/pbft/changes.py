@@ -1,8 +1,8 @@
-"""What a new view begins with: computed by its primary, and again by every backup (section 4.4).
+"""The initial state of a new view, computed by its primary and verified by every backup (section 4.4).
 
-Pre-prepares and prepares bear codes that prove nothing to others, so which request a slot keeps follows from
-what many members say: the conditions A1, A2 and B of the version of 2002 ("Practical Byzantine Fault
-Tolerance and Proactive Recovery"), with a quorum where that says 2f + 1.
+Pre-prepares and prepares carry MACs, which prove nothing to third parties. The request that a slot keeps is
+therefore derived from the reports of many members, using conditions A1, A2 and B of the 2002 paper
+("Practical Byzantine Fault Tolerance and Proactive Recovery"), with a quorum in place of 2f + 1.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from gateway.cluster.consensus.pbft.messages import NULL, Checkpoint, Claim, Vie
 
 
 class Beginning(msgspec.Struct, frozen=True):
-    """The newest stable checkpoint, its proof, and a digest for each slot above it."""
+    """Initial state of a view: the newest stable checkpoint, its proof, and a digest for each later slot."""
 
     stable: int
     proof: tuple[Checkpoint, ...]
@@ -23,7 +23,7 @@ class Beginning(msgspec.Struct, frozen=True):
 
 
 def is_sound(change: ViewChange, window: int) -> bool:
-    """Whether a correct member could say it, signatures and proof apart."""
+    """Return whether a correct member could have sent `change`. Signatures and the proof are not checked."""
     slots = [claim.slot for claim in change.prepared]
     return len(set(slots)) == len(slots) and all(
         change.stable < claim.slot <= change.stable + window and 0 <= claim.view < change.view
@@ -32,12 +32,15 @@ def is_sound(change: ViewChange, window: int) -> bool:
 
 
 def first_of(changes: Sequence[ViewChange]) -> int:
-    """The slot that a new view chooses for first: the one behind the newest stable checkpoint."""
+    """Return the first slot that a new view assigns: the one after the newest stable checkpoint."""
     return 1 + max(change.stable for change in changes)
 
 
 def begin(changes: Sequence[ViewChange], *, quorum: int, faults: int) -> Beginning | None:
-    """None where more members must be heard first: all honest ones are always enough."""
+    """Compute the initial state of a new view.
+
+    Return None if more view-change messages are needed. Those of all honest members always suffice.
+    """
     newest = max(changes, key=lambda change: change.stable)
     claimed = [claim.slot for change in changes for claim in change.prepared]
     chosen: list[bytes] = []
@@ -50,7 +53,9 @@ def begin(changes: Sequence[ViewChange], *, quorum: int, faults: int) -> Beginni
 
 
 def choose(slot: int, changes: Sequence[ViewChange], *, quorum: int, faults: int) -> bytes | None:
-    """What may have been decided in the slot; the null request where nothing was."""
+    """Return the digest that may have been decided in `slot`, `NULL` if none was, or None if
+    still unknown.
+    """
     prepared = [_claim(change, slot) for change in changes]
     for claim in sorted({claim for claim in prepared if claim is not None}, reverse=True):
         nobody_newer = sum(other is None or _allows(claim, other) for other in prepared) >= quorum  # A1
@@ -61,13 +66,13 @@ def choose(slot: int, changes: Sequence[ViewChange], *, quorum: int, faults: int
             )
             for change in changes
         )
-        if nobody_newer and vouching > faults:  # A2: one of them is honest
+        if nobody_newer and vouching > faults:  # A2: at least one of them is honest
             return claim.digest
     return NULL if prepared.count(None) >= quorum else None  # B
 
 
 def _allows(claim: Claim, other: Claim) -> bool:
-    """Whether what `other` says leaves room for `claim` having been decided last."""
+    """Return whether `other` is consistent with `claim` being the most recent decision."""
     return other.view < claim.view or (other.view, other.digest) == (claim.view, claim.digest)
 
 

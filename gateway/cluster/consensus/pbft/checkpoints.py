@@ -1,4 +1,4 @@
-"""Who has which state: signed digests, and the quorum of them that proves one (section 4.3)."""
+"""PBFT checkpoints: signed state digests, and the quorums of them that prove a state (section 4.3)."""
 
 from __future__ import annotations
 
@@ -10,36 +10,42 @@ from gateway.cluster.consensus.pbft.keys import Keys, is_true
 from gateway.cluster.consensus.pbft.messages import Checkpoint
 from gateway.cluster.consensus.strategy import NodeId
 
-KEPT: Final = 4  # of each member: a snapshot on its way may be of any of them
+KEPT: Final = 4  # checkpoints kept per member; a snapshot in transit may match any of them
 
 
 class Checkpoints:
-    """The newest few of each member."""
+    """The most recent checkpoints of each member, and the proofs built from them."""
 
     def __init__(self, members: Iterable[NodeId], quorum: int, keys: Keys, *, origin: int) -> None:
-        """`origin`: the slot that the group began behind, which all know without a proof."""
+        """Initialise the store. `origin` is the slot after which the group started; it needs no proof."""
         self._origin: Final = origin
         self._quorum: Final = quorum
         self._keys: Final = keys
         self._known: Final[dict[NodeId, dict[int, Checkpoint]]] = {member: {} for member in members}
-        self._proofs: dict[int, tuple[Checkpoint, ...]] = {}  # the newest few, by slot
+        self._proofs: dict[int, tuple[Checkpoint, ...]] = {}  # the most recent proofs, by slot
 
     def add(self, checkpoint: Checkpoint) -> bool:
-        """Whether it is new and true. One of each member for each slot."""
-        known = self._known.get(checkpoint.member)
-        if known is None or checkpoint.slot in known:
+        """Store `checkpoint` and return True if it is new and correctly signed.
+
+        Each member gets one per slot.
+        """
+        by_slot = self._known.get(checkpoint.member)
+        if by_slot is None or checkpoint.slot in by_slot:
             return False
-        if len(known) >= KEPT and checkpoint.slot < min(known):
+        if len(by_slot) >= KEPT and checkpoint.slot < min(by_slot):
             return False
         if not is_true(checkpoint, checkpoint.member, self._keys):
             return False
-        known[checkpoint.slot] = checkpoint
-        while len(known) > KEPT:
-            del known[min(known)]
+        by_slot[checkpoint.slot] = checkpoint
+        while len(by_slot) > KEPT:
+            del by_slot[min(by_slot)]
         return True
 
     def learn(self, proof: tuple[Checkpoint, ...]) -> bool:
-        """A whole proof of others: a faulty member may have told us another digest than them."""
+        """Store a complete proof from another member, and return whether it was new and valid.
+
+        This is needed because a faulty member may have sent different digests to different members.
+        """
         if not proof or proof[0].slot in self._proofs or not self.is_proof(proof[0].slot, proof):
             return False
         self._keep(proof)
@@ -51,54 +57,57 @@ class Checkpoints:
             del self._proofs[min(self._proofs)]
 
     def proof(self, slot: int) -> tuple[Checkpoint, ...]:
-        """Of a quorum that has the same state there; empty where none is known."""
+        """Return a quorum of matching checkpoints for `slot`, or an empty tuple if there is none."""
         if slot in self._proofs:
             return self._proofs[slot]
-        found: dict[bytes, list[Checkpoint]] = {}
-        for known in self._known.values():
-            if (one := known.get(slot)) is not None:
-                found.setdefault(one.digest, []).append(one)
-        agreed = next((tuple(same) for same in found.values() if len(same) >= self._quorum), ())
+        by_digest: dict[bytes, list[Checkpoint]] = {}
+        for by_slot in self._known.values():
+            if (checkpoint := by_slot.get(slot)) is not None:
+                by_digest.setdefault(checkpoint.digest, []).append(checkpoint)
+        agreed = next((tuple(same) for same in by_digest.values() if len(same) >= self._quorum), ())
         if agreed:
             self._keep(agreed)
         return agreed
 
     def vouched(self, slot: int) -> bytes | None:
-        """The digest that f + 1 members have there: one of them is honest, so that it is true.
+        """Return the digest that f + 1 members report for `slot`, or None. At least one of them is honest.
 
-        A quorum is not asked for: it may need whoever wants that state.
+        A full quorum is not required, because it might have to include the member that is missing the state.
         """
         if slot in self._proofs:
             return self._proofs[slot][0].digest
-        digests = [known[slot].digest for known in self._known.values() if slot in known]
-        faults = sizes.faults_of(len(self._known))
-        return next((digest for digest in digests if digests.count(digest) > faults), None)
+        digests = [by_slot[slot].digest for by_slot in self._known.values() if slot in by_slot]
+        max_faulty = sizes.faults_of(len(self._known))
+        return next((digest for digest in digests if digests.count(digest) > max_faulty), None)
 
     def newest(self) -> int:
-        """The last slot for which there is a proof; 0 for none."""
+        """Return the highest slot that has a proof, or 0."""
         return max(self._proofs, default=0)
 
     def reachable(self) -> int:
-        """The last slot whose state f + 1 members have, so that an honest one can give it to us."""
-        slots = sorted({slot for known in self._known.values() for slot in known}, reverse=True)
+        """Return the highest slot whose state f + 1 members have, so that an honest member can supply it."""
+        slots = sorted({slot for by_slot in self._known.values() for slot in by_slot}, reverse=True)
         vouched = next((slot for slot in slots if self.vouched(slot) is not None), 0)
         return max(vouched, self.newest())
 
     def of(self, member: NodeId, after: int) -> tuple[Checkpoint, ...]:
-        """What he said of later slots."""
-        return tuple(one for slot, one in self._known.get(member, {}).items() if slot > after)
+        """Return the checkpoints of `member` for the slots after `after`."""
+        return tuple(checkpoint for slot, checkpoint in self._known.get(member, {}).items() if slot > after)
 
     def is_proof(self, slot: int, proof: tuple[Checkpoint, ...]) -> bool:
-        """Whether a stranger's proof holds; before the first checkpoint none is needed."""
+        """Return whether an untrusted `proof` is valid for `slot`. The origin slot needs no proof."""
         if slot == self._origin:
             return not proof
-        members = {one.member for one in proof}
+        members = {checkpoint.member for checkpoint in proof}
         return (
             self._quorum <= len(members) == len(proof)
             and members <= self._known.keys()
-            and len({(one.slot, one.digest) for one in proof}) == 1
+            and len({(checkpoint.slot, checkpoint.digest) for checkpoint in proof}) == 1
             and proof[0].slot == slot
-            and all(self._is_known(one) or is_true(one, one.member, self._keys) for one in proof)
+            and all(
+                self._is_known(checkpoint) or is_true(checkpoint, checkpoint.member, self._keys)
+                for checkpoint in proof
+            )
         )
 
     def _is_known(self, checkpoint: Checkpoint) -> bool:

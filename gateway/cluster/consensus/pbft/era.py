@@ -1,7 +1,7 @@
-"""What members say to each other from one change of members to the next.
+"""The PBFT protocol within one era, the period between two membership changes.
 
-An era is a group of its own, which begins with the state that the one before ended with. Its views are
-numbered apart: what was said in another era counts nowhere.
+Each era is a separate group that starts from the final state of the previous one. Its views have their own
+number range, and messages from other eras are ignored.
 """
 
 from __future__ import annotations
@@ -46,11 +46,12 @@ from gateway.cluster.consensus.pbft.views import Views, era_of, first_view
 from gateway.cluster.consensus.strategy import NOBODY, Kind, Led, NodeId, Record
 
 _OF_ONE_VIEW: Final = (PrePrepare, Prepare, Commit, ViewChange, NewView)
-_OF_GUESTS: Final = (Status, WantState, WantBatch)  # who takes no part may ask, and has no say
+# messages that non-voters may send; they can request data but not vote
+_OF_GUESTS: Final = (Status, WantState, WantBatch)
 
 
 class Era:
-    """One member's part in it; as a guest where it is none of the voters."""
+    """One member's protocol state in an era. A member that is not a voter takes part as a guest."""
 
     def __init__(
         self,
@@ -65,13 +66,13 @@ class Era:
         wall_ms: Callable[[], int],
         now_ns: int,
     ) -> None:
-        """`saved`: with a promise. `wall_ms`: this member's idea of the time of day."""
+        """Initialise the era. `saved` must contain a promise. `wall_ms` returns the local wall-clock time."""
         promise = saved.promise
         assert promise is not None
         self.voters: Final = promise.voters
         self.number: Final = era_of(saved.view)
         self.origin: Final = promise.origin
-        self.is_ending = False  # its last slot was carried out here
+        self.is_ending = False  # the era's last slot has been executed locally
         self._member: Final = member
         self._settings: Final = settings
         self._keys: Final = keys
@@ -95,8 +96,8 @@ class Era:
             member, self.slots, self.views, self.authenticator, agenda, self._primary.judge
         )
         self._patience: Final = ViewChangeTimer(settings.election_ns)
-        self._present: Final = Since(now_ns)  # the view that we take part in
-        self._oldest: Final = Since(now_ns)  # the request that waits longest
+        self._present: Final = Since(now_ns)  # age of the active view
+        self._oldest: Final = Since(now_ns)  # age of the oldest pending request
         self.keeping: Final = StableCheckpoints(
             member,
             self.slots,
@@ -109,7 +110,7 @@ class Era:
         )
         self.keeping.kept = saved.executed
         self._heard: dict[NodeId, Status] = {}
-        # Whom to ask next: each in turn, as some may lie.
+        # Request missing data from each member in turn, because some may be faulty.
         self._have_batches: Final = cycle(self.authenticator.others)
         self._have_states: Final = cycle(self.authenticator.others)
         self._heartbeat_ns = self._behind_ns = self._again_ns = now_ns
@@ -123,13 +124,13 @@ class Era:
 
     @property
     def is_voter(self) -> bool:
-        """Whether this member has a say."""
+        """Whether this member is a voter in this era."""
         return self._member in self.voters
 
     # Messages
 
     def step(self, sender: NodeId, message: Message, now_ns: int) -> None:
-        """One that `authenticator` has opened."""
+        """Handle a message that `authenticator` has verified."""
         if sender not in self.voters and not isinstance(message, _OF_GUESTS):
             return
         if isinstance(message, _OF_ONE_VIEW) and era_of(message.view) != self.number:
@@ -140,16 +141,16 @@ class Era:
         else:
             handle(self, sender, message, now_ns)
 
-    def _on_request(self, sender: NodeId, message: Request, now_ns: int) -> None:  # noqa: ARG002 - one shape for all
+    def _on_request(self, sender: NodeId, message: Request, now_ns: int) -> None:  # noqa: ARG002 - handler
         self.take(message)
 
     def take(self, request: Request) -> None:
-        """A backup sees to it that the primary knows, and gives it some time (sections 4.1 and 4.4)."""
+        """Queue a request. A backup forwards it to the primary and starts a timer (sections 4.1 and 4.4)."""
         if self._requests.take(request, self._reached.clients):
             self.relay(request)
 
     def relay(self, *requests: Request) -> None:
-        """To the primary."""
+        """Forward `requests` to the primary."""
         primary = self.views.primary()
         if primary != self._member and self.views.is_active:
             for request in filter(self._requests.may_tell, requests):
@@ -183,38 +184,43 @@ class Era:
     # Views (section 4.4)
 
     def _wish(self, view: int) -> None:
-        """Say that we would leave this one, and vote on."""
+        """Announce that this member wants to move to `view`, while still voting in the current view."""
         self.view_change_votes.hear(self._member, view)
         self.save()
         self.authenticator.promise(self._status())
 
     def agree_to_leave(self, now_ns: int) -> None:
-        """With a quorum; f + 1 that want a later view convince us (section 4.5.2), or whoever leads."""
+        """Start a view change once a quorum wants one.
+
+        This member also votes for a later view if f + 1 members want it (section 4.5.2) or the primary offers
+        it.
+        """
         view_change_votes = self.view_change_votes
         if not self.is_voter:
             return
-        wanted = view_change_votes.vouched()
+        desired_view = view_change_votes.vouched()
         if self.views.is_active:
-            wanted = max(wanted, self._offered(now_ns))
-        if wanted > view_change_votes.of(self._member):
-            self._wish(wanted)
+            desired_view = max(desired_view, self._offered(now_ns))
+        if desired_view > view_change_votes.of(self._member):
+            self._wish(desired_view)
         if (agreed := view_change_votes.agreed()) > self.views.view:
             self.want_view(agreed)
 
     def _offered(self, now_ns: int) -> int:
-        """The view that whoever leads would make room for; he may say who is next.
+        """Return the view to which the primary offers to hand over, or 0.
 
-        Unless somebody waits: else liars could pass the lead to each other, and never to an honest member.
+        The primary may choose its successor unless a request is overdue. Otherwise faulty members could pass
+        leadership among themselves and never to an honest member.
         """
-        view, patience_ns = self.views.view, self._settings.election_ns
-        wanted = self.view_change_votes.of(self.views.primary())
-        if wanted <= view or not self._present.has_lasted(patience_ns, now_ns):
+        view, timeout_ns = self.views.view, self._settings.election_ns
+        desired_view = self.view_change_votes.of(self.views.primary())
+        if desired_view <= view or not self._present.has_lasted(timeout_ns, now_ns):
             return 0
-        is_late = self._oldest.has_lasted(patience_ns, now_ns)
-        return view + 1 if is_late else min(wanted, view + len(self.voters))
+        is_late = self._oldest.has_lasted(timeout_ns, now_ns)
+        return view + 1 if is_late else min(desired_view, view + len(self.voters))
 
     def want_view(self, view: int) -> None:
-        """Give up the primary: no more votes until a new view begins."""
+        """Start a view change to `view`: abandon the primary and stop voting until the new view starts."""
         views = self.views
         views.view, views.is_active, views.new_view = view, False, None
         self.view_change_votes.hear(self._member, view)
@@ -229,12 +235,12 @@ class Era:
         self._agenda.events.append(Led(NOBODY, view))
 
     def _tell_change(self) -> None:
-        own = self.views.own(self._member)
-        if own is not None:
-            self.authenticator.promise(own)
+        view_change = self.views.own(self._member)
+        if view_change is not None:
+            self.authenticator.promise(view_change)
 
     def _on_view_change(self, sender: NodeId, message: ViewChange, now_ns: int) -> None:  # noqa: ARG002
-        """Who left a view would leave it."""
+        """Record a view-change message, which also counts as a vote for its view."""
         if self.views.add(message):
             self.view_change_votes.hear(message.member, message.view)
 
@@ -261,7 +267,7 @@ class Era:
         self._agenda.events.append(Led(views.primary(), views.view))
 
     def maybe_begin(self) -> None:
-        """As the primary of the next view."""
+        """Start the new view if this member is its primary and has enough view-change messages."""
         views = self.views
         if views.is_active or views.primary() != self._member:
             return
@@ -272,33 +278,39 @@ class Era:
             self.authenticator.promise(message)
 
     def hand_over(self, to: NodeId) -> str:
-        """Why we cannot; empty where the view will be the next one of his."""
+        """Request a change to the next view in which `to` is primary.
+
+        Return the rejection reason, or an empty string.
+        """
         views = self.views
         if not views.is_active or views.primary() != self._member:
-            return "another one leads"
+            return "this member is not the leader"
         if to not in self.voters:
-            return f"member {to} takes no part"
+            return f"member {to} is not a voter"
         if to != self._member and self.view_change_votes.of(self._member) <= views.view:
             self._wish(views.next_of(to))
         return ""
 
     def has_ended(self) -> bool:
-        """Whether a quorum and we have its last state, durably: then nobody needs what was promised in it."""
+        """Return whether this member and a quorum have durably stored the era's final state.
+
+        After that, the promises made in the era are no longer needed.
+        """
         return min(self.keeping.kept, self.slots.stable) >= self._reached.executed
 
     def lead(self) -> None:
-        """As the primary of this one."""
+        """Propose pending requests if this member is the primary of the active view."""
         if self.views.is_active and self.views.primary() == self._member and not self.is_ending:
             self._primary.lead(self.agreement, self._reached.executed)
 
     def proposed(self, request: Request) -> None:
-        """It has been carried out."""
+        """Stop tracking the slot assignment of `request`, which has been executed."""
         self._primary.assigned.discard((request.client, request.timestamp))
 
-    # What must be durable
+    # Durable state
 
     def promise(self) -> Record:
-        """Where we stand."""
+        """Return the log record that holds this member's current protocol state."""
         views = self.views
         promise = Promise(
             views.is_active,
@@ -313,7 +325,7 @@ class Era:
         return Record(Kind.STATE, 0, views.view, msgspec.msgpack.encode(promise))
 
     def save(self) -> None:
-        """Before anything that follows from it."""
+        """Persist the protocol state. Call this before sending anything that depends on it."""
         self._agenda.records.append(self.promise())
 
     def carry(self) -> tuple[Record, ...]:
@@ -322,13 +334,13 @@ class Era:
         return (self.promise(),) if new_view is None else (began(new_view), self.promise())
 
     def persisted(self, claims: tuple[Claim, ...]) -> None:
-        """Our own commits count from now on, unless they were of another era."""
+        """Count this member's own commits, now durable, unless they belong to another era."""
         self.agreement.persisted([claim for claim in claims if era_of(claim.view) == self.number])
 
     # Time
 
     def deadline_ns(self) -> int:
-        """When `tick` has something to do."""
+        """Return the time at which `tick` next has work to do."""
         due_ns = self._patience.due_ns
         return self._heartbeat_ns if due_ns is None else min(due_ns, self._heartbeat_ns)
 
@@ -342,7 +354,7 @@ class Era:
             self._tell(now_ns)
 
     def _tell(self, now_ns: int) -> None:
-        """Where we stand; and ask for what we miss."""
+        """Broadcast this member's status and request any missing data."""
         self.authenticator.say(self._status())
         for request in filter(self._requests.may_tell, self._requests.overdue(now_ns)):
             self.authenticator.say(request)
@@ -366,20 +378,20 @@ class Era:
         self.want_state()
 
     def want_state(self) -> None:
-        """From one member after the other, as some may lie."""
+        """Request a snapshot, from a different member each time because some may be faulty."""
         self.authenticator.say(WantState(self._reached.executed), next(self._have_states))
 
     def _status(self) -> Status:
         views = self.views
-        wanted = self.view_change_votes.of(self._member)
-        return Status(views.view, views.is_active, self.slots.stable, self._reached.executed, wanted)
+        desired_view = self.view_change_votes.of(self._member)
+        return Status(views.view, views.is_active, self.slots.stable, self._reached.executed, desired_view)
 
     def _on_status(self, sender: NodeId, message: Status, now_ns: int) -> None:  # noqa: ARG002
-        """Send again what a member lacks that does not get on."""
+        """Handle a status message, and resend what the sender lacks if it is not making progress."""
         before = self._heard.get(sender)
         self._heard[sender] = message
         if era_of(message.view) > self.number:
-            return  # it will tell us how this one ended
+            return  # the sender will report how this era ended
         self.keeping.tell(sender, message)
         if era_of(message.view) < self.number:
             return
@@ -393,7 +405,10 @@ class Era:
             self.agreement.resend(sender, message.executed)
 
     def watch(self, now_ns: int) -> None:
-        """The timer runs while a request waits; in a view-change, once a quorum wants the view."""
+        """Update the view-change timer.
+
+        It runs while a request is pending and, during a view change, once a quorum wants the new view.
+        """
         views, executed = self.views, self._reached.executed
         self._present.note(views.view if views.is_active else None, now_ns)
         self._oldest.note(next(iter(self._requests.pending), None), now_ns)
@@ -404,7 +419,7 @@ class Era:
             or self.is_ending
             or not self.is_voter
         ):
-            self._patience.begin()  # we said so; or it is not the primary's fault
+            self._patience.begin()  # a view change is already requested, or the primary is not to blame
         elif not views.is_active:
             self._patience.watch(("view", views.view) if views.is_agreed() else None, now_ns)
         elif views.primary() == self._member:

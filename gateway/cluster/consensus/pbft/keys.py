@@ -1,4 +1,7 @@
-"""Who can vouch for what: keys stay outside, where the real ones are made of files."""
+"""Interface for MACs and signatures.
+
+The implementation, which loads keys from files, is outside this package.
+"""
 
 from __future__ import annotations
 
@@ -20,30 +23,33 @@ SignedT = TypeVar("SignedT", Request, Checkpoint, ViewChange, NewView, Reply)
 
 
 class Keys(Protocol):
-    """One member's own, and what it knows of others. All of it holds for one group only."""
+    """A member's own keys and those it knows of other members. Valid for one group only."""
 
     def code(self, to: NodeId, body: bytes) -> bytes:
-        """A code that only these two members can make. Raises `KeyError` for a stranger."""
+        """Return the MAC of `body` under the key shared with member `to`.
+
+        Raise `KeyError` for an unknown member.
+        """
         ...
 
     def is_code(self, sender: NodeId, body: bytes, code: bytes) -> bool:
-        """Whether `sender` made it for us."""
+        """Return whether `code` is a valid MAC of `body` from `sender` to this member."""
         ...
 
     def sign(self, body: bytes) -> bytes:
-        """What everybody can check, and nobody else can make."""
+        """Return this member's signature of `body`, which any member can verify."""
         ...
 
-    def is_signature(self, who: int, body: bytes, signature: bytes) -> bool:
-        """Whether a member or client, whom we know, made it."""
+    def is_signature(self, signer: int, body: bytes, signature: bytes) -> bool:
+        """Return whether `signature` is a valid signature of `body` by the given known member or client."""
         ...
 
 
 def signed(message: SignedT, keys: Keys) -> SignedT:
-    """It, with our signature."""
+    """Return a copy of `message` with this member's signature."""
     return msgspec.structs.replace(message, signature=keys.sign(signed_part(message)))
 
 
-def is_true(message: Request | Checkpoint | ViewChange | NewView | Reply, who: int, keys: Keys) -> bool:
-    """Whether it was signed by him."""
-    return keys.is_signature(who, signed_part(message), message.signature)
+def is_true(message: Request | Checkpoint | ViewChange | NewView | Reply, signer: int, keys: Keys) -> bool:
+    """Return whether `message` has a valid signature from the given member or client."""
+    return keys.is_signature(signer, signed_part(message), message.signature)

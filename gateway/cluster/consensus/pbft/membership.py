@@ -1,8 +1,8 @@
-"""Who takes part from when on: a part of the state, equal on every member.
+"""PBFT membership changes. Part of the replicated state.
 
-The papers have no change of members. Here each says in a request of its own whom it would take in or out, and
-the slot in which a quorum agrees is the last one of an era. Two quorums share an honest member, so no two
-changes can be agreed on for one slot; and f liars are neither a quorum nor can they hinder one.
+The papers do not cover membership changes. Here each member submits a request with its votes to add or remove
+members, and the slot in which a quorum agrees is the last one of an era. Two quorums share an honest member,
+so only one change can be agreed per slot. The f faulty members can neither form a quorum nor block one.
 """
 
 from __future__ import annotations
@@ -16,23 +16,24 @@ from gateway.cluster.consensus.pbft import sizes
 from gateway.cluster.consensus.pbft.messages import Request
 from gateway.cluster.consensus.strategy import NodeId
 
-OPINIONS_MAX: Final = 16  # of a member; the oldest are forgotten
+OPINIONS_MAX: Final = 16  # membership votes kept per member; the oldest are discarded
 
 
 class MembershipState(msgspec.Struct, array_like=True):
-    """Of the members, as a snapshot keeps it."""
+    """Membership votes and history, as stored in a snapshot."""
 
-    era: int = 0  # so many changes there were
-    origin: int = 0  # the slot behind which this one began, where there was a change
-    opinions: dict[NodeId, dict[NodeId, bool]] = msgspec.field(default_factory=dict)  # whose → of whom
-    gone: list[NodeId] = msgspec.field(default_factory=list)  # numbers that are never used again
+    era: int = 0  # number of membership changes so far
+    origin: int = 0  # slot after which this era started, if there has been a change
+    # voter → candidate → whether it should be a member
+    opinions: dict[NodeId, dict[NodeId, bool]] = msgspec.field(default_factory=dict)
+    gone: list[NodeId] = msgspec.field(default_factory=list)  # IDs of removed members, which are never reused
 
-    def opinion(self, whose: NodeId, of: NodeId) -> bool | None:
-        """Whether he should take part; None where nothing was said."""
-        return self.opinions.get(whose, {}).get(of)
+    def opinion(self, voter: NodeId, of: NodeId) -> bool | None:
+        """Return a voter's vote on whether `of` should be a member, or None if it has not voted."""
+        return self.opinions.get(voter, {}).get(of)
 
     def agree(self, requests: Iterable[Request], voters: tuple[NodeId, ...], slot: int) -> tuple[NodeId, ...]:
-        """The voters behind this slot, which had these requests."""
+        """Count the membership votes in the `requests` of `slot`, and return the voters after that slot."""
         for request in requests:
             if request.client in voters:
                 self._note(request)
@@ -48,11 +49,11 @@ class MembershipState(msgspec.Struct, array_like=True):
     def _note(self, request: Request) -> None:
         for opinion in request.opinions:
             if opinion.member not in self.gone:
-                known = self.opinions.setdefault(request.client, {})
-                known.pop(opinion.member, None)
-                known[opinion.member] = opinion.takes_part
-                if len(known) > OPINIONS_MAX:
-                    del known[next(iter(known))]
+                votes = self.opinions.setdefault(request.client, {})
+                votes.pop(opinion.member, None)
+                votes[opinion.member] = opinion.takes_part
+                if len(votes) > OPINIONS_MAX:
+                    del votes[next(iter(votes))]
 
     def _change(self, node: NodeId, slot: int, *, takes_part: bool) -> None:
         self.era += 1

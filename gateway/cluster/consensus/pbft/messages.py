@@ -1,7 +1,7 @@
-"""What PBFT members say (Castro and Liskov, "Practical Byzantine Fault Tolerance", OSDI 1999).
+"""PBFT messages (Castro and Liskov, "Practical Byzantine Fault Tolerance", OSDI 1999).
 
-Every message travels in a `Sealed`, with a code that only its sender and its receiver can make. What is shown
-to others beside that bears a signature.
+Every message is wrapped in a `Sealed`, with a MAC that only its sender and receiver can compute. Messages
+that are passed on to third parties are also signed.
 """
 
 from __future__ import annotations
@@ -19,27 +19,27 @@ NULL: Final = hashlib.sha256(b"").digest()
 
 
 class Opinion(msgspec.Struct, frozen=True, array_like=True):
-    """Whether somebody should take part, as a member says: what a quorum says is done."""
+    """A member's vote on adding or removing `member`. The change happens when a quorum agrees."""
 
     member: NodeId
     takes_part: bool
 
 
 class Request(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Commands of one client, carried out in order and once per timestamp (section 4.1).
+    """Commands of one client, executed in order and once per timestamp (section 4.1).
 
-    None at all: a checkpoint is wanted behind this request.
+    A request without commands asks for a checkpoint after it.
     """
 
-    client: int  # a member, or somebody whose key the members know
+    client: int  # a member, or a client whose key the members know
     timestamp: int
     commands: tuple[bytes, ...]
     signature: bytes = b""
-    opinions: tuple[Opinion, ...] = ()  # of a member
+    opinions: tuple[Opinion, ...] = ()  # membership votes, if the client is a member
 
 
 class PrePrepare(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """The primary gives a batch of requests a slot: the paper's sequence number."""
+    """The primary's assignment of a batch of requests to a slot (the paper's sequence number)."""
 
     view: int
     slot: int
@@ -48,7 +48,7 @@ class PrePrepare(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Prepare(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """A backup took a pre-prepare."""
+    """A backup's vote that it has accepted a pre-prepare."""
 
     view: int
     slot: int
@@ -56,7 +56,7 @@ class Prepare(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class Commit(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """It is prepared here."""
+    """A member's vote that the batch is prepared locally."""
 
     view: int
     slot: int
@@ -73,7 +73,7 @@ class Checkpoint(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class Claim(msgspec.Struct, frozen=True, array_like=True, order=True):
-    """That something had this place: in the slot, in that view."""
+    """A statement that the batch with `digest` was assigned to `slot` in `view`."""
 
     slot: int
     view: int
@@ -81,10 +81,10 @@ class Claim(msgspec.Struct, frozen=True, array_like=True, order=True):
 
 
 class ViewChange(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """A member gives up the primary before `view`. Signed.
+    """A member's signed notice that it has abandoned the primaries before `view`.
 
-    As votes are no proof to others where they bear codes and no signatures, the sets are those of the
-    version of 2002: P, what prepared, and Q, what was pre-prepared; C is `proof`.
+    Votes carry MACs rather than signatures and prove nothing to third parties, so this uses the sets of the
+    2002 paper: P is `prepared`, Q (pre-prepared) is `seen`, and C is `proof`.
     """
 
     view: int
@@ -97,7 +97,7 @@ class ViewChange(msgspec.Struct, frozen=True, array_like=True, tag=6):
 
 
 class NewView(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """The primary of a new view begins it. Signed, so that anybody can pass it on.
+    """The primary's announcement of a new view. Signed, so that any member can forward it.
 
     `chosen` is the paper's O: a digest for each slot above the newest stable checkpoint of `changes`.
     """
@@ -109,50 +109,53 @@ class NewView(msgspec.Struct, frozen=True, array_like=True, tag=7):
 
 
 class Status(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """Where a member stands, so that others send again what it misses."""
+    """A member's progress, sent so that others can resend what it is missing."""
 
     view: int
-    is_active: bool  # whether it takes part in that view, or waits for it to begin
+    is_active: bool  # False while the member is waiting for the view to start
     stable: int
     executed: int
-    wanted: int = 0  # the earliest view that it is content with: `view`, or a later one
+    wanted: int = 0  # the lowest view that the member wants to be in: `view` or a later one
 
 
 class Proof(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """Checkpoints of others, signed by them."""
+    """Signed checkpoints forwarded from other members."""
 
     checkpoints: tuple[Checkpoint, ...]
 
 
 class WantBatch(msgspec.Struct, frozen=True, array_like=True, tag=10):
-    """A batch is missing of which the digest is known."""
+    """Request for a missing batch whose digest is known."""
 
     slot: int
     digest: bytes
 
 
 class GotBatch(msgspec.Struct, frozen=True, array_like=True, tag=11):
-    """It; the digest says whether it is true."""
+    """Response to `WantBatch`. The receiver verifies the batch against the digest."""
 
     slot: int
     batch: bytes
 
 
 class WantState(msgspec.Struct, frozen=True, array_like=True, tag=12):
-    """A member is behind what the others still remember, and asks for a snapshot."""
+    """Request for a snapshot from a member that has fallen behind the others' logs."""
 
     after: int
 
 
 class Done(msgspec.Struct, frozen=True, array_like=True, tag=13):
-    """A slot was carried out here. f + 1 of them are enough for who missed the votes: one is honest."""
+    """Notice that the sender executed a slot.
+
+    For a member that missed the votes, f + 1 matching notices are enough, because one of them is honest.
+    """
 
     slot: int
     digest: bytes
 
 
 class Reply(msgspec.Struct, frozen=True, array_like=True, tag=64):
-    """To a client: what became of its request. Signed: f + 1 that agree are the truth (section 4.1)."""
+    """The signed result of a client's request. The client trusts f + 1 matching replies (section 4.1)."""
 
     view: int
     client: int
@@ -170,14 +173,17 @@ Signed: TypeAlias = Request | Checkpoint | ViewChange | NewView | Reply
 
 
 class Sealed(msgspec.Struct, frozen=True, array_like=True):
-    """A message on its way to one member."""
+    """An encoded message with the MAC for one receiver."""
 
     body: bytes
     code: bytes
 
 
 class Batch(msgspec.Struct, frozen=True, array_like=True):
-    """What one slot decides. `time_ms`: the primary's clock, which members only took within bounds."""
+    """The requests decided in one slot.
+
+    `time_ms` is the primary's clock, which members accept only within bounds.
+    """
 
     time_ms: int
     requests: tuple[Request, ...]
@@ -190,17 +196,19 @@ _BATCH: Final = msgspec.msgpack.Decoder(Batch)
 
 
 def digest_of(data: bytes) -> bytes:
-    """What stands for it in messages."""
+    """Return the SHA-256 digest that identifies `data` in messages."""
     return hashlib.sha256(data).digest()
 
 
 def signed_part(message: Signed) -> bytes:
-    """What a signature is made over: all but itself, its kind included."""
+    """Return the bytes that a signature covers: the whole message, including its type, without
+    the signature.
+    """
     return ENCODER.encode(msgspec.structs.replace(message, signature=b""))
 
 
 def decode_request(data: bytes) -> Request | None:
-    """What a client sent; None for anything else."""
+    """Decode a client's request. Return None if `data` is not a valid request."""
     try:
         return _REQUEST.decode(data)
     except DECODE_ERRORS:
@@ -208,5 +216,5 @@ def decode_request(data: bytes) -> Request | None:
 
 
 def decode_batch(data: bytes) -> Batch:
-    """The other way of `ENCODER.encode`. Raises one of `DECODE_ERRORS`."""
+    """Decode a batch encoded with `ENCODER.encode`. Raise one of `DECODE_ERRORS` if it is invalid."""
     return _BATCH.decode(data) if data else Batch(0, ())

@@ -1,9 +1,11 @@
-"""PBFT: one member of one group in which up to f members may do anything. Implements `ByzantineStrategy`.
+"""PBFT state machine for one member of a group with up to f Byzantine members.
 
-True to Castro and Liskov, "Practical Byzantine Fault Tolerance" (OSDI 1999), whose sections are named here,
-with the view-change of the version of 2002, because normal messages bear codes and no signatures. Beyond the
-papers, a member keeps its word over a restart: what it promises goes out once it is durable; and members
-change, from one `Era` to the next.
+Implements `ByzantineStrategy`.
+
+Follows Castro and Liskov, "Practical Byzantine Fault Tolerance" (OSDI 1999), to which the section numbers
+refer. It uses the view change of the 2002 paper, because normal messages carry MACs rather than signatures.
+There are two extensions: votes are sent only once they are durable, so they remain binding after a restart;
+and the membership can change from one `Era` to the next.
 """
 
 from __future__ import annotations
@@ -41,11 +43,14 @@ from gateway.core.errors import LocalProtocolError
 
 
 class Pbft:
-    """Client, backup and, in its views, primary. See `Strategy` and `ByzantineStrategy` for the verbs."""
+    """PBFT client, backup and, in its own views, primary.
+
+    See `Strategy` and `ByzantineStrategy` for the methods.
+    """
 
     def __init__(
         self,
-        id: NodeId,  # noqa: A002 - the field's word
+        id: NodeId,  # noqa: A002 - the field name
         saved: Saved,
         settings: Settings,
         keys: Keys,
@@ -53,7 +58,7 @@ class Pbft:
         wall_ms: Callable[[], int],
         now_ns: int,
     ) -> None:
-        """`wall_ms`: this member's idea of the time of day."""
+        """Initialise the member. `wall_ms` returns the local wall-clock time."""
         is_new = saved.promise is None
         promise = saved.promise or saved.first_promise()
         if problem := sizes.problem_of(len(promise.voters)):
@@ -64,11 +69,12 @@ class Pbft:
         self._keys: Final = keys
         self._wall_ms: Final = wall_ms
         self._agenda: Final = Agenda[tuple[tuple[Claim, ...], int]]()
-        self._reached: Final = Reached(saved.executed, saved.clients)  # the state machine follows at once
+        # the state machine applies entries at once
+        self._reached: Final = Reached(saved.executed, saved.clients)
         self._requests: Final = Requests(id, promise.reserved, settings, keys)
         self._replies: Final = Replies(id, self._agenda, keys)
-        self._unsaved_bytes = 0  # carried out since the last checkpoint, where every start begins
-        self._next: Members | None = None  # from the next era on: this one has ended here
+        self._unsaved_bytes = 0  # bytes executed since the last checkpoint, from which a restart replays
+        self._next: Members | None = None  # the next era's membership, once this era has ended locally
         self._era = self._begin(saved, now_ns)
         if is_new:
             self._era.save()
@@ -90,9 +96,10 @@ class Pbft:
         )
 
     def _follow(self, members: Members, now_ns: int) -> None:
-        """The state came as a whole, and may be of a later era.
+        """Move to a later era if the state just loaded from a snapshot belongs to one.
 
-        Where it is that in which ours ends, others may still need what we promised: we wait with them.
+        If it is exactly the final state of the current era, other members may still need this member's votes,
+        so wait with them for the era to end.
         """
         roll, era = self._reached.clients.roll, self._era
         if roll.era > era.number:
@@ -106,7 +113,7 @@ class Pbft:
         self._next, self._era.is_ending = members, True
 
     def _turn(self, members: Members, now_ns: int) -> None:
-        """Begin the next era, with the state that the one before ended with."""
+        """Start the next era from the final state of the previous one."""
         before, clients = self._era, self._reached.clients
         saved = Saved(members, window=self._settings.window)
         ended = before.checkpoints.proof(clients.roll.origin)
@@ -128,17 +135,19 @@ class Pbft:
     # Entries
 
     def _execute(self) -> tuple[Record, ...]:
-        """In the order of slots; each request once. A checkpoint ends it, so that its state is seen.
+        """Execute the decided slots in order, each request once.
 
-        One is due behind so many slots, and behind so many bytes: a primary with a full memory waits for it.
+        Stop at a checkpoint so that its state can be captured.
+
+        A checkpoint is due after a number of slots or of bytes. A primary whose memory is full waits for it.
         """
-        found: list[Record] = []
+        entries: list[Record] = []
         reached, era = self._reached, self._era
         while self._next is None and (data := era.agreement.decided(reached.executed + 1)) is not None:
             reached.executed += 1
             proposed = decode_batch(data)
             batch = reached.clients.execute(proposed)
-            found.append(Record(Kind.BATCH, reached.executed, 0, ENCODER.encode(batch)))
+            entries.append(Record(Kind.BATCH, reached.executed, 0, ENCODER.encode(batch)))
             for request in proposed.requests:
                 reads = self._requests.executed(request.client, request.timestamp)
                 self._agenda.reads += [Read(number, reached.executed) for number in reads]
@@ -146,15 +155,15 @@ class Pbft:
             voters = reached.clients.roll.agree(batch.requests, era.voters, reached.executed)
             if voters != era.voters:
                 self._end(Members(voters))
-            is_wanted = any(not request.commands for request in batch.requests)
+            is_requested = any(not request.commands for request in batch.requests)
             self._unsaved_bytes += len(data)
             is_due = self._unsaved_bytes > self._settings.memory_bytes // 2
             is_due |= reached.executed % self._settings.interval == 0
-            if voters != era.voters or is_wanted or is_due:
+            if voters != era.voters or is_requested or is_due:
                 self._unsaved_bytes = 0
                 self._agenda.events.append(Checkpointing(reached.executed))
                 break
-        return tuple(found)
+        return tuple(entries)
 
     # Checkpoints and state (section 4.3)
 
@@ -175,7 +184,7 @@ class Pbft:
         self._era.want_state()
 
     def snapshot_received(self, sender: NodeId, snapshot: Snapshot, term: int, now_ns: int) -> None:  # noqa: ARG002
-        """As `Strategy.snapshot_received`; whoever calls it has asked `is_vouched`."""
+        """As `Strategy.snapshot_received`. The caller must have checked `is_vouched`."""
         if snapshot.index <= self._reached.executed:
             return
         digest = self._era.checkpoints.vouched(snapshot.index)
@@ -185,7 +194,7 @@ class Pbft:
         reads = self._requests.skip(clients)
         self._agenda.reads += [Read(number, snapshot.index) for number in reads]
         self._follow(snapshot.members, now_ns)
-        if digest is not None:  # we have that state now, and others may wait for our word
+        if digest is not None:  # this member now has the state, and others may be waiting for its checkpoint
             self.checkpointed(snapshot.index, digest)
 
     # Time
@@ -198,10 +207,10 @@ class Pbft:
         """As `Strategy.tick`."""
         self._era.tick(now_ns)
 
-    # What is asked of us
+    # Requests
 
-    def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002, ARG002 - the protocol's
-        """As `Strategy.propose`: this member is the client."""
+    def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002, ARG002 - Strategy signature
+        """As `Strategy.propose`, with this member acting as the PBFT client."""
         if reason := self._why_not() or self._requests.propose(data):
             self._agenda.events.append(Refused(id, reason, NOBODY))
 
@@ -211,12 +220,12 @@ class Pbft:
             self._agenda.events.append(Refused(id, reason, NOBODY))
 
     def _why_not(self) -> str:
-        return "" if self._era.is_voter else f"member {self._id} takes no part in this cluster now"
+        return "" if self._era.is_voter else f"member {self._id} is not currently a voter in this cluster"
 
     def reconfigure(self, change: Members | Transfer, id: int, now_ns: int) -> None:  # noqa: A002, ARG002
-        """This member agrees to a change; it is made once a quorum does.
+        """Vote for a membership change, which happens once a quorum has voted for it.
 
-        Whoever leads hands that over at once.
+        A leadership transfer is started immediately by the primary.
         """
         era = self._era
         if isinstance(change, Transfer):
@@ -226,26 +235,29 @@ class Pbft:
         if reason:
             self._agenda.events.append(Refused(id, reason, era.views.primary()))
 
-    def _agree(self, wanted: frozenset[NodeId]) -> str:
-        """Why we cannot; empty where all will hear of it."""
+    def _agree(self, new_voters: frozenset[NodeId]) -> str:
+        """Queue this member's votes for a new set of voters.
+
+        Return the rejection reason, or an empty string.
+        """
         voters = frozenset(self._era.voters)
-        if problem := sizes.problem_of(len(wanted)):
-            return f"{problem}; join another one first"
+        if problem := sizes.problem_of(len(new_voters)):
+            return f"{problem}; add another member first"
         roll = self._reached.clients.roll
-        if gone := sorted(wanted.intersection(roll.gone)):
-            return f"member {gone[0]} was removed, and a number is never used again"
-        for node in sorted(wanted ^ voters):
-            if roll.opinion(self._id, node) is not (node in wanted):
-                self._requests.agree(node, takes_part=node in wanted)
+        if removed := sorted(new_voters.intersection(roll.gone)):
+            return f"member {removed[0]} was removed, and member IDs cannot be reused"
+        for node in sorted(new_voters ^ voters):
+            if roll.opinion(self._id, node) is not (node in new_voters):
+                self._requests.agree(node, takes_part=node in new_voters)
         return ""
 
     def submit(self, request: bytes) -> str:
         """As `ByzantineStrategy.submit`."""
         message = decode_request(request)
         if message is None or message.client in {self._id, *self._era.voters}:
-            return "that is no request of a client"
+            return "not a valid client request"
         if not self._requests.is_signed(message):
-            return f"client {message.client} is not known here, or did not sign this request"
+            return f"client {message.client} is unknown or did not sign this request"
         self._replies.expect(message, self._reached.clients, self._era.views.view)
         self._era.take(message)
         return ""
@@ -256,7 +268,10 @@ class Pbft:
         self._replies.answer(client, timestamp, result, self._era.views.view)
 
     def _ask(self, now_ns: int) -> None:
-        """Our own requests go to the primary first, to all when that does not help (section 4.1)."""
+        """Send this member's own requests to the primary.
+
+        They are broadcast later if they time out (section 4.1).
+        """
         while (request := self._requests.make(now_ns)) is not None:
             if self._requests.may_tell(request):
                 self._era.relay(request)
@@ -264,7 +279,7 @@ class Pbft:
                 self._era.save()
                 self._era.authenticator.promise(request)
 
-    # What was done
+    # Completion callbacks
 
     def persisted(self, ready_id: int) -> None:
         """As `Strategy.persisted`."""
@@ -273,35 +288,38 @@ class Pbft:
             self._era.persisted(claims)
 
     def applied(self, upto: int) -> None:
-        """Entries are handed out once, and applied at once."""
+        """Do nothing. Entries are handed out once and applied immediately."""
 
     def compact(self, upto: int) -> None:
-        """Nothing: `Disposable` says what may go."""
+        """Do nothing. `Disposable` events report what can be deleted."""
 
     def entries_loaded(self, load: Load, entries: Sequence[Record], now_ns: int) -> None:
-        """Nothing is ever asked for: entries are in memory, or in a snapshot."""
+        """Do nothing. Entries are in memory or in a snapshot, so a load is never requested."""
 
     def carry(self) -> tuple[Record, ...]:
         """As `Strategy.carry`."""
         return self._era.carry()
 
     def snapshot_at(self, index: int) -> Snapshot:
-        """As `Strategy.snapshot_at`; of the last entry only. Its bytes are equal on every member."""
+        """As `Strategy.snapshot_at`, but only for the last executed entry.
+
+        The bytes are identical on every member.
+        """
         if index != self._reached.executed:
             raise LocalProtocolError(
-                f"pbft: no snapshot can be made of slot {index}, only of {self._reached.executed}"
+                f"pbft: cannot snapshot slot {index}, only slot {self._reached.executed}"
             )
         members = self._next or Members(self._era.voters)
         return Snapshot(index, 0, members, self._reached.clients.encode())
 
     def snapshot_sent(self, peer: NodeId, *, is_taken: bool) -> None:  # noqa: ARG002
-        """Whoever did not get it asks again."""
+        """Record that a snapshot transfer has ended. A member that did not receive it requests it again."""
         self._era.keeping.sent(peer)
 
     def unreachable(self, peer: NodeId) -> None:
-        """Heartbeats tell what was lost."""
+        """Do nothing. Heartbeats reveal lost messages."""
 
-    # What to do
+    # Output
 
     def ready(self, now_ns: int) -> Ready | None:
         """As `Strategy.ready`."""

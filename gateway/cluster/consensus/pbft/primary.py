@@ -1,4 +1,4 @@
-"""What a primary may propose, and does (sections 4.2 and 4.6)."""
+"""The PBFT primary role: proposing batches and validating proposals (sections 4.2 and 4.6)."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from gateway.cluster.consensus.pbft.settings import Settings
 from gateway.cluster.consensus.pbft.slots import Slots
 from gateway.core.decoding import DECODE_ERRORS
 
-_BATCH_BYTES: Final = 64  # beside its requests
+_BATCH_BYTES: Final = 64  # size of a batch excluding its requests
 
 
 class Primary:
-    """Judges others while they lead, and proposes while we do."""
+    """Proposes batches while this member is the primary, and validates those of other primaries."""
 
     def __init__(
         self, slots: Slots, requests: Requests, settings: Settings, wall_ms: Callable[[], int]
     ) -> None:
-        """`wall_ms`: this member's idea of the time of day."""
+        """Initialise the role. `wall_ms` returns the local wall-clock time."""
         self.assigned: Final[set[Name]] = set()  # requests that have a slot in this view
         self._slots: Final = slots
         self._requests: Final = requests
@@ -29,7 +29,9 @@ class Primary:
         self._wall_ms: Final = wall_ms
 
     def judge(self, data: bytes) -> bool:
-        """Whether a batch has what clients signed, and a time that is near enough to ours."""
+        """Return whether a batch is within the size limits, signed by its clients, and close enough to local
+        time.
+        """
         try:
             batch = decode_batch(data)
         except DECODE_ERRORS:
@@ -37,17 +39,22 @@ class Primary:
         settings = self._settings
         return (
             len(data) <= settings.batch_bytes + settings.request_bytes + _BATCH_BYTES
-            and self._slots.bytes <= 2 * settings.memory_bytes  # an honest primary stops long before
+            and self._slots.bytes <= 2 * settings.memory_bytes  # an honest primary stops well before this
             and abs(batch.time_ms - self._wall_ms()) <= settings.skew_ms
             and all(map(self._requests.is_signed, batch.requests))
         )
 
     def lead(self, agreement: Agreement, executed: int) -> None:
-        """Give slots to what waits; while many are under way, requests gather and go together."""
+        """Assign slots to pending requests.
+
+        While too many slots are in flight, requests accumulate into batches.
+        """
         slots, settings = self._slots, self._settings
         if slots.last >= executed + settings.flight:
             return
-        waiting = [(name, one) for name, one in self._requests.pending.items() if name not in self.assigned]
+        waiting = [
+            (name, request) for name, request in self._requests.pending.items() if name not in self.assigned
+        ]
         while (
             waiting
             and slots.last < executed + settings.flight

@@ -1,4 +1,4 @@
-"""Answers to clients that are no members: every member gives its own, signed (section 4.1)."""
+"""Replies to external clients. Each member sends its own signed reply (section 4.1)."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from gateway.cluster.consensus.pbft.keys import Keys, signed
 from gateway.cluster.consensus.pbft.messages import Reply, Request
 from gateway.cluster.consensus.strategy import NodeId, Replied
 
-EXPECTED_MAX: Final = 10_000  # requests whose clients wait here; those asked longest ago hear nothing
+EXPECTED_MAX: Final = 10_000  # maximum number of requests awaiting a reply; the oldest are dropped
 
 
 class Replies:
-    """Who waits here for what."""
+    """The client requests that await a reply from this member."""
 
     def __init__(self, member: NodeId, agenda: Agenda[Any], keys: Keys) -> None:
         self._member: Final = member
@@ -24,7 +24,10 @@ class Replies:
         self._expected: dict[tuple[int, int], None] = {}
 
     def expect(self, request: Request, clients: Clients, view: int) -> None:
-        """He asked. "If the request has already been processed, the replicas simply re-send the reply"."""
+        """Register a request for a reply, and reply immediately if the result is cached.
+
+        "If the request has already been processed, the replicas simply re-send the reply".
+        """
         name = (request.client, request.timestamp)
         self._expected[name] = None
         if len(self._expected) > EXPECTED_MAX:
@@ -34,7 +37,7 @@ class Replies:
             self.answer(*name, result, view)
 
     def answer(self, client: int, timestamp: int, result: bytes, view: int) -> None:
-        """To him, if he asked here."""
+        """Send a signed reply if the client sent its request to this member."""
         name = (client, timestamp)
         if name in self._expected:
             del self._expected[name]
@@ -42,7 +45,9 @@ class Replies:
             self._agenda.events.append(Replied(reply))
 
 
-def agreed(replies: Mapping[NodeId, Reply], faults: int) -> bytes | None:
-    """The result that f + 1 members give: one of them is honest. None as long as there is none."""
+def agreed(replies: Mapping[NodeId, Reply], max_faulty: int) -> bytes | None:
+    """Return the result reported by f + 1 members, at least one of them honest, or None if
+    there is none yet.
+    """
     results = [reply.result for reply in replies.values()]
-    return next((result for result in results if results.count(result) > faults), None)
+    return next((result for result in results if results.count(result) > max_faulty), None)

@@ -1,4 +1,4 @@
-"""What clients want and has not been carried out: a member's own commands, and requests of others."""
+"""Requests awaiting execution: a member's own commands and the requests of other clients."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from gateway.cluster.consensus.pbft.messages import Opinion, Request
 from gateway.cluster.consensus.pbft.settings import Settings
 from gateway.cluster.consensus.strategy import NodeId
 
-RESERVE: Final = 100_000  # timestamps made durable at once, so that none is used again after a restart
-_REQUEST_BYTES: Final = 128  # with its signature
-_COMMAND_BYTES: Final = 8  # beside its own
+RESERVE: Final = 100_000  # timestamps reserved on disk at once, so that none is reused after a restart
+_REQUEST_BYTES: Final = 128  # fixed size of a request, including its signature
+_COMMAND_BYTES: Final = 8  # overhead per command
 Name: TypeAlias = tuple[int, int]
-"""Of a request: its client and timestamp."""
+"""The key of a request: its client and timestamp."""
 
 
 class _Own(msgspec.Struct):
@@ -26,12 +26,12 @@ class _Own(msgspec.Struct):
 
 
 class Requests:
-    """Each under its name until it was executed."""
+    """Pending requests, kept by key until they are executed."""
 
     def __init__(self, member: NodeId, reserved: int, settings: Settings, keys: Keys) -> None:
-        """`reserved`: timestamps up to here may have been used."""
+        """Initialise the queue. Timestamps up to `reserved` may already have been used."""
         self.reserved = reserved
-        self.durable = -1  # as far as that is on disk
+        self.durable = -1  # highest timestamp whose reservation is on disk
         self.pending: Final[dict[Name, Request]] = {}  # oldest first
         self._member: Final = member
         self._settings: Final = settings
@@ -42,39 +42,48 @@ class Requests:
         self._wants_checkpoint = False
         self._opinions: dict[NodeId, bool] = {}
         self._own: dict[int, _Own] = {}  # by timestamp
-        self._counts: Counter[int] = Counter()  # of `pending`, by client
-        self._bytes: Counter[int] = Counter()  # of their commands
+        self._counts: Counter[int] = Counter()  # number of `pending` requests per client
+        self._bytes: Counter[int] = Counter()  # size of `pending` requests per client
 
-    # Our own
+    # This member's requests
 
     def propose(self, command: bytes) -> str:
-        """Why a command is not taken; empty where it is."""
+        """Queue a command. Return the rejection reason, or an empty string."""
         if len(self._waiting) >= self._settings.waiting_max:
-            return f"{self._settings.waiting_max} commands wait already"
+            return f"{self._settings.waiting_max} commands are already pending"
         self._waiting.append(command)
         return ""
 
     def read(self, number: int) -> str:
-        """A read is a request like others: whatever was answered before it stands before it."""
+        """Queue a read. Return the rejection reason, or an empty string.
+
+        A read is ordered like any other request, so it sees everything that completed before it.
+        """
         if len(self._reads) >= self._settings.waiting_max:
-            return f"{self._settings.waiting_max} reads wait already"
+            return f"{self._settings.waiting_max} reads are already pending"
         self._reads.append(number)
         return ""
 
     def want_checkpoint(self) -> None:
-        """With the next request."""
+        """Ask for a checkpoint with the next request."""
         self._wants_checkpoint = True
 
     def agree(self, node: NodeId, *, takes_part: bool) -> None:
-        """Say with the next request that he should take part, or should not."""
+        """Queue a vote to add or remove `node`, to be sent with the next request."""
         self._opinions[node] = takes_part
 
     def may_tell(self, request: Request) -> bool:
-        """Our own timestamps would be used again after a restart, unless they are reserved durably."""
+        """Return whether `request` may be sent.
+
+        This member's timestamps must first be reserved durably, or they could be reused after a restart.
+        """
         return request.client != self._member or request.timestamp <= self.durable
 
     def make(self, now_ns: int) -> Request | None:
-        """One for everything that came up; None while many are under way, or nothing did."""
+        """Build one request from the queued work.
+
+        Return None if there is none, or too many requests are in flight.
+        """
         is_idle = not (self._waiting or self._reads or self._wants_checkpoint or self._opinions)
         if is_idle or len(self._own) >= self._settings.flight:
             return None
@@ -84,7 +93,7 @@ class Requests:
             commands.append(self._waiting.popleft())
             size += len(commands[-1])
         if not commands and (self._reads or self._opinions):
-            commands.append(b"")  # nothing to do: it shows where we are
+            commands.append(b"")  # a no-op that marks a position in the log
         if not commands:
             self._wants_checkpoint = False
         self._timestamp += 1
@@ -100,17 +109,17 @@ class Requests:
         return request
 
     def overdue(self, now_ns: int) -> list[Request]:
-        """Our own that nobody carried out for long: now all should hear of them (section 4.1)."""
-        patience_ns = self._settings.election_ns // 4
-        late = [number for number, own in self._own.items() if now_ns >= own.sent_ns + patience_ns]
+        """Return this member's requests that have timed out and should now be broadcast (section 4.1)."""
+        timeout_ns = self._settings.election_ns // 4
+        late = [number for number, in_flight in self._own.items() if now_ns >= in_flight.sent_ns + timeout_ns]
         for number in late:
             self._own[number].sent_ns = now_ns
         return [self.pending[self._member, number] for number in late]
 
-    # Of everybody
+    # Requests of all clients
 
     def take(self, request: Request, clients: Clients) -> bool:
-        """Whether somebody's request is a new one that he signed."""
+        """Queue a client's request and return True if it is new, within the limits and correctly signed."""
         name = (request.client, request.timestamp)
         if name in self.pending or clients.is_done(*name) or clients.is_gone(request.client):
             return False
@@ -126,7 +135,7 @@ class Requests:
         return True
 
     def is_signed(self, request: Request) -> bool:
-        """Whether its client made it."""
+        """Return whether `request` has a valid signature from its client."""
         if self.pending.get((request.client, request.timestamp)) == request:
             return True
         return is_true(request, request.client, self._keys)
@@ -137,20 +146,22 @@ class Requests:
         self._bytes[request.client] += size_of(request)
 
     def executed(self, client: int, timestamp: int) -> tuple[int, ...]:
-        """It is done. The reads that waited for it."""
+        """Remove an executed request and return the reads that were waiting for it."""
         request = self.pending.pop((client, timestamp), None)
         if request is not None:
             self._counts[client] -= 1
             self._bytes[client] -= size_of(request)
-        own = self._own.pop(timestamp, None) if client == self._member else None
-        return () if own is None else own.reads
+        in_flight = self._own.pop(timestamp, None) if client == self._member else None
+        return () if in_flight is None else in_flight.reads
 
     def skip(self, clients: Clients) -> tuple[int, ...]:
-        """A snapshot came: what it has done waits no more. The reads that waited for it."""
+        """Remove the requests that a received snapshot has executed, and return the reads that were waiting
+        for them.
+        """
         done = [name for name in self.pending if clients.is_done(*name)]
         return tuple(read for name in done for read in self.executed(*name))
 
 
 def size_of(request: Request) -> int:
-    """About what it takes as it travels, and never less."""
+    """Return an upper estimate of the encoded size of `request`."""
     return _REQUEST_BYTES + sum(len(command) + _COMMAND_BYTES for command in request.commands)

@@ -1,4 +1,4 @@
-"""What a PBFT member finds in its log: each slot in the stages that it reached."""
+"""PBFT state recovered from a member's log, including the stage that each slot reached."""
 
 from __future__ import annotations
 
@@ -18,45 +18,47 @@ _PREPARED: Final = b"p"
 
 
 class Promise(msgspec.Struct, frozen=True, array_like=True):
-    """`Kind.STATE` of a member, beside its view."""
+    """The data of a member's `Kind.STATE` record. The view is stored in the record itself."""
 
-    is_active: bool  # in that view; else it was given up for
-    reserved: int  # timestamps up to here may have been used
+    is_active: bool  # False while a view change to that view is in progress
+    reserved: int  # timestamps up to this one may have been used
     stable: int
     proof: tuple[Checkpoint, ...]
-    origin: int  # the slot that the group began behind: 0, or that of the snapshot which it was made from
-    wanted: int  # the earliest view that we said we are content with
+    origin: int  # slot after which the group started: 0, or the index of its initial snapshot
+    wanted: int  # the lowest view that this member has said it wants to be in
     voters: tuple[NodeId, ...]
-    ended: tuple[Checkpoint, ...]  # the state that the era before ended with, as its members signed it
+    ended: tuple[Checkpoint, ...]  # final state of the previous era, signed by its members
 
 
 class Saved:
-    """Implements `Fold`."""
+    """PBFT state recovered from a member's log. Implements `Fold`."""
 
     def __init__(self, members: Members, *, window: int) -> None:
         self.members: Final = members
         self.view = 0
         self.promise: Promise | None = None
-        self.new_view: NewView | None = None  # how the last view began that did, where we know
+        self.new_view: NewView | None = None  # the message that started the most recent view, if known
         self.slots: Final = Slots(window)
         self.executed = 0
         self.clients = Clients()
-        self.found: Members = members  # in the newest snapshot
+        self.found: Members = members  # membership in the newest snapshot
 
     def first_promise(self) -> Promise:
-        """Of a group that begins: all have the same state, and know it."""
+        """Return the initial state record for a new group, whose members all start from the
+        same known state.
+        """
         voters = tuple(sorted(self.members.voters))
         return Promise(True, 0, self.executed, (), self.executed, 0, voters, ())
 
     def begin(self, executed: int, clients: Clients, *, reserved: int, ended: tuple[Checkpoint, ...]) -> None:
-        """An era, behind its first state or a later one."""
+        """Initialise the state for a new era, from its first state or a later one."""
         self.view, self.executed, self.clients = first_view(clients.roll.era), executed, clients
         voters, origin = tuple(sorted(self.members.voters)), clients.roll.origin
         self.promise = Promise(True, reserved, origin, (), origin, self.view, voters, ended)
         self.slots.discard(origin)
 
     def add(self, record: Record) -> None:
-        """One more, oldest first. Raises `InvariantError` for one that is none of PBFT's."""
+        """Replay one record, oldest first. Raise `InvariantError` if it is not a PBFT record."""
         if record.kind == Kind.STATE:
             if era_of(record.term) > era_of(self.view):
                 self.slots.void()
@@ -66,7 +68,7 @@ class Saved:
         elif record.kind == Kind.VIEW:
             self.new_view = msgspec.msgpack.decode(record.data, type=NewView)
         elif record.kind not in {Kind.BATCH, Kind.STAGE}:
-            raise InvariantError(f"pbft log: a record of kind {record.kind} in slot {record.index}")
+            raise InvariantError(f"pbft log: unexpected record of kind {record.kind} in slot {record.index}")
         elif record.index > self.slots.stable and era_of(record.term) == era_of(self.view):
             self._recall(record)
 
@@ -84,23 +86,23 @@ class Saved:
         slot.take()
 
     def settle(self, snapshot: Snapshot) -> None:
-        """The newest durable snapshot."""
+        """Apply the newest durable snapshot to the recovered state."""
         self.executed, self.found = snapshot.index, snapshot.members
         self.clients = Clients(snapshot.data)
-        if self.promise is None:  # the group begins with it
+        if self.promise is None:  # the group starts from this snapshot
             self.slots.discard(snapshot.index)
 
 
 def began(new_view: NewView) -> Record:
-    """A view begins: whoever missed that is told so after a restart, too."""
+    """Return the log record for the start of a view, kept so that it can be resent after a restart."""
     return Record(Kind.VIEW, 0, new_view.view, ENCODER.encode(new_view))
 
 
 def seen(claim: Claim) -> Record:
-    """A view proposes again what is in the log."""
+    """Return the log record for a new view's proposal of a batch that is already in the log."""
     return Record(Kind.STAGE, claim.slot, claim.view, _SEEN + claim.digest)
 
 
 def prepared(claim: Claim) -> Record:
-    """A slot is prepared."""
+    """Return the log record that marks a slot as prepared."""
     return Record(Kind.STAGE, claim.slot, claim.view, _PREPARED + claim.digest)

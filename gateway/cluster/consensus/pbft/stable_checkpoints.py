@@ -1,4 +1,4 @@
-"""Which state a quorum has, and what is not needed for that any more (section 4.3)."""
+"""Stable checkpoints and garbage collection of the log (section 4.3)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from gateway.cluster.consensus.strategy import Disposable, NodeId, WantsSnapshot
 
 
 class StableCheckpoints:
-    """The last stable checkpoint, and our own snapshots."""
+    """Tracks the last stable checkpoint and this member's snapshots."""
 
     def __init__(
         self,
@@ -27,10 +27,14 @@ class StableCheckpoints:
         agenda: Agenda[Any],
         keys: Keys,
     ) -> None:
-        """`proof`: of the stable checkpoint that `slots` begin behind; `ended`: of the era before."""
+        """Initialise the tracker.
+
+        `proof` is for the stable checkpoint that precedes `slots`. `ended` is the proof of the previous era's
+        final state.
+        """
         self.proof = proof
         self.ended: Final = ended
-        self.kept = 0  # our newest durable snapshot
+        self.kept = 0  # index of this member's newest durable snapshot
         self._member: Final = member
         self._slots: Final = slots
         self._checkpoints: Final = checkpoints
@@ -38,19 +42,19 @@ class StableCheckpoints:
         self._agenda: Final = agenda
         self._keys: Final = keys
         self._disposed = 0
-        self._sending: set[NodeId] = set()  # members that a snapshot is on its way to
+        self._sending: set[NodeId] = set()  # members to which a snapshot is being sent
 
     def keep(self, index: int, digest: bytes) -> None:
-        """Our state after this slot is durable: others hear what it is."""
+        """Record that the state after slot `index` is durable, and broadcast a signed checkpoint."""
         self.kept = max(self.kept, index)
-        own = signed(Checkpoint(index, digest, self._member), self._keys)
-        self._checkpoints.add(own)
-        self._authenticator.say(own)
+        checkpoint = signed(Checkpoint(index, digest, self._member), self._keys)
+        self._checkpoints.add(checkpoint)
+        self._authenticator.say(checkpoint)
 
     def settle(self, slot: int, executed: int) -> bool:
-        """Whether a quorum has the same state there, and it is stable from now on.
+        """Make the checkpoint at `slot` stable if it has a proof, and return whether it became stable.
 
-        One that is ahead of what we `executed` waits for us a little.
+        A checkpoint ahead of `executed` is deferred to give this member time to catch up.
         """
         proof = self._checkpoints.proof(slot)
         is_new = bool(proof) and self._slots.stable < slot <= executed
@@ -60,34 +64,37 @@ class StableCheckpoints:
         return is_new
 
     def discard(self, stable: int, proof: tuple[Checkpoint, ...]) -> None:
-        """What led to a stable checkpoint is not needed."""
+        """Advance the stable checkpoint and discard the slots up to it."""
         self._slots.discard(stable)
         self.proof = proof
         self._checkpoints.learn(proof)
 
     def dispose(self) -> None:
-        """Nor is the log before it, once we have that state too."""
+        """Release the log up to the stable checkpoint, as far as a local snapshot covers it."""
         upto = min(self._slots.stable, self.kept)
         if upto > self._disposed:
             self._disposed = upto
             self._agenda.events.append(Disposable(upto))
 
     def help_out(self, member: NodeId, after: int) -> None:
-        """He is further behind than anybody's log reaches. `tell` has proven to him what is true."""
+        """Send a snapshot to a member that has fallen behind the logs.
+
+        `tell` has already sent it the proof.
+        """
         if self.kept > after and member not in self._sending:
             self._sending.add(member)
             self._agenda.events.append(WantsSnapshot(member, after))
 
     def sent(self, member: NodeId) -> None:
-        """That has ended."""
+        """Record that the snapshot transfer to `member` has ended."""
         self._sending.discard(member)
 
     def tell(self, member: NodeId, status: Status) -> None:
-        """What he has not heard of: a proof, and our own newer checkpoints."""
+        """Send `member` the proofs and the newer local checkpoints that its `status` shows it lacks."""
         stable = self._slots.stable
         if status.stable < stable:
             self._authenticator.say(Proof(self.proof), member)
         if self.ended and status.stable < self.ended[0].slot:
             self._authenticator.say(Proof(self.ended), member)
-        if own := self._checkpoints.of(self._member, max(status.stable, stable)):
-            self._authenticator.say(Proof(own), member)
+        if newer := self._checkpoints.of(self._member, max(status.stable, stable)):
+            self._authenticator.say(Proof(newer), member)

@@ -1,32 +1,32 @@
-"""How long a primary may let a member wait: twice as long with each view that fails (section 4.5.2)."""
+"""The view-change timer, whose timeout doubles with each failed view (section 4.5.2)."""
 
 from __future__ import annotations
 
 from collections.abc import Hashable
 from typing import Final
 
-DOUBLED_MAX: Final = 6  # times
+DOUBLED_MAX: Final = 6  # maximum number of times the timeout doubles
 
 
 class Since:
-    """How long something has been as it is."""
+    """Tracks how long a value has remained unchanged."""
 
     def __init__(self, now_ns: int) -> None:
         self._what: Hashable = None
         self._since_ns = now_ns
 
-    def note(self, what: Hashable, now_ns: int) -> None:
-        """As it is now; None for nothing."""
-        if what != self._what:
-            self._what, self._since_ns = what, now_ns
+    def note(self, value: Hashable, now_ns: int) -> None:
+        """Record the current value, or None if there is none. A change restarts the clock."""
+        if value != self._what:
+            self._what, self._since_ns = value, now_ns
 
     def has_lasted(self, for_ns: int, now_ns: int) -> bool:
-        """Nothing never does."""
+        """Return whether the value has been unchanged for `for_ns`. Always False if it is None."""
         return self._what is not None and now_ns >= self._since_ns + for_ns
 
 
 class ViewChangeTimer:
-    """One timer, for what has waited longest."""
+    """A single timer with exponential backoff for the longest-pending event."""
 
     def __init__(self, usual_ns: int) -> None:
         self.due_ns: int | None = None
@@ -35,19 +35,25 @@ class ViewChangeTimer:
         self._watched: Hashable = None
 
     def watch(self, waits: Hashable, now_ns: int) -> None:
-        """`waits`: what should happen next; None for nothing. With something else the time begins anew."""
+        """Time the awaited event `waits`, or stop the timer if it is None.
+
+        A different event restarts the timer.
+        """
         if waits == self._watched:
             return
         if self._watched is not None and self._doubled:
-            self._doubled -= 1  # it came: half the patience will do
+            self._doubled -= 1  # the awaited event happened, so halve the timeout
         self._watched = waits
         self.due_ns = None if waits is None else now_ns + (self._usual_ns << self._doubled)
 
     def begin(self) -> None:
-        """Another view: whatever waits has its time again."""
+        """Reset the timer for a new view, so that pending events get a full timeout again."""
         self._watched = self.due_ns = None
 
     def fail(self) -> None:
-        """It was too short, or the primary was bad: nobody can tell."""
+        """Double the timeout after it expired.
+
+        A slow network cannot be distinguished from a faulty primary.
+        """
         self._doubled = min(self._doubled + 1, DOUBLED_MAX)
         self.begin()

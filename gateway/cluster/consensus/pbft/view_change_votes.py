@@ -1,8 +1,9 @@
-"""Who would leave which view. Nobody does so alone: whoever gave one up may never vote in it again.
+"""Votes to leave a view. No member leaves alone, because it may never vote again in a view that it has left.
 
-The papers have a member give up its primary as soon as its own patience ends. If the others go on, it has no
-vote until they change the view too. Here it only says that it would, and votes on; f + 1 that say so convince
-the rest, and a quorum leaves. As f + 1 of a quorum are honest, all honest members then hear of f + 1.
+In the papers, a member abandons its primary as soon as its own timer expires. If the others continue, it
+cannot vote until they change the view too. Here a member only announces that it wants to leave, and keeps
+voting. The others join once f + 1 members want to, and the view ends once a quorum does. A quorum contains f
++ 1 honest members, so every honest member then receives f + 1 votes.
 """
 
 from __future__ import annotations
@@ -13,27 +14,27 @@ from gateway.cluster.consensus.strategy import NodeId
 
 
 class ViewChangeVotes:
-    """The earliest view that each member is content with. It never goes back."""
+    """The lowest view that each member wants to be in. The values never decrease."""
 
-    def __init__(self, quorum: int, faults: int) -> None:
+    def __init__(self, quorum: int, max_faulty: int) -> None:
         self._quorum: Final = quorum
-        self._faults: Final = faults
+        self._faults: Final = max_faulty
         self._views: Final[dict[NodeId, int]] = {}
 
     def hear(self, member: NodeId, view: int) -> None:
-        """He wants this one, or a later one."""
+        """Record that `member` wants `view` or a later one."""
         self._views[member] = max(view, self.of(member))
 
     def of(self, member: NodeId) -> int:
-        """What he said last."""
+        """Return the view that `member` last voted for, or 0."""
         return self._views.get(member, 0)
 
     def vouched(self) -> int:
-        """The latest view that f + 1 want, so that an honest one does."""
+        """Return the highest view that f + 1 members want, and so at least one honest member."""
         return self._shared(self._faults + 1)
 
     def agreed(self) -> int:
-        """The latest view that a quorum wants."""
+        """Return the highest view that a quorum wants."""
         return self._shared(self._quorum)
 
     def _shared(self, count: int) -> int:

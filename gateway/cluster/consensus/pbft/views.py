@@ -1,4 +1,4 @@
-"""Which view it is, who leads it, and who wants the next one (section 4.4)."""
+"""The current PBFT view, its primary, and the view-change messages for the next one (section 4.4)."""
 
 from __future__ import annotations
 
@@ -12,28 +12,35 @@ from gateway.cluster.consensus.pbft.messages import NewView, ViewChange
 from gateway.cluster.consensus.strategy import NodeId
 
 VIEWS_MAX: Final = 10_000_000_000
-"""Of an era. Members leave one a second at most, and pass over no more than there are members."""
+"""Number of views per era.
+
+There is at most one view change a second, and it skips no more views than there are members.
+"""
 
 
 def first_view(era: int) -> int:
-    """Its number. What was said in a view can so be taken for nothing else in any other era."""
+    """Return the first view number of `era`.
+
+    Ranges are disjoint, so a message is never valid in another era.
+    """
     return era * VIEWS_MAX
 
 
 def era_of(view: int) -> int:
-    """The other way."""
+    """Return the era that `view` belongs to."""
     return view // VIEWS_MAX
 
 
 class Views:
-    """The newest view-change of each member."""
+    """The current view and the newest view-change message of each member."""
 
     def __init__(
         self, members: tuple[NodeId, ...], checkpoints: Checkpoints, window: int, keys: Keys, *, first: int
     ) -> None:
         self.view = first
-        self.is_active = True  # else we gave up the one before, and wait for this one to begin
-        self.new_view: NewView | None = None  # how it began, where we know: for those who missed it
+        self.is_active = True  # False after leaving the previous view, until this one starts
+        # the message that started the view, if known; resent to members that missed it
+        self.new_view: NewView | None = None
         self.quorum: Final = sizes.quorum_of(len(members))
         self.faults: Final = sizes.faults_of(len(members))
         self.members: Final = members
@@ -44,18 +51,18 @@ class Views:
         self._changes: Final[dict[NodeId, ViewChange]] = {}
 
     def primary(self, view: int | None = None) -> NodeId:
-        """p = v mod |R|; without a view, of the present one."""
+        """Return the primary of `view`, by default the current view: p = v mod |R|."""
         return self.members[((self.view if view is None else view) - self._first) % len(self.members)]
 
     def next_of(self, member: NodeId) -> int:
-        """The next view that he leads."""
+        """Return the next view in which `member` is the primary."""
         turns = (self.members.index(member) - (self.view - self._first)) % len(self.members)
         return self.view + (turns or len(self.members))
 
     def add(self, change: ViewChange) -> bool:
-        """Whether it is new and true."""
-        known = self._changes.get(change.member)
-        if known is not None and known.view >= change.view:
+        """Store a view-change message and return True if it is new and valid."""
+        previous = self._changes.get(change.member)
+        if previous is not None and previous.view >= change.view:
             return False
         if not self._is_true(change):
             return False
@@ -73,21 +80,26 @@ class Views:
         )
 
     def own(self, member: NodeId) -> ViewChange | None:
-        """What a member said last."""
+        """Return the newest view-change message of `member`, or None."""
         return self._changes.get(member)
 
     def is_agreed(self) -> bool:
-        """Whether a quorum waits for the present view to begin, or for a later one."""
+        """Return whether a quorum is waiting for the current view, or a later one, to start."""
         return sum(change.view >= self.view for change in self._changes.values()) >= self.quorum
 
     def begin(self) -> NewView | None:
-        """What the new primary says, once enough members told it where they are."""
-        heard = tuple(change for _, change in sorted(self._changes.items()) if change.view == self.view)
-        found = self._compute(heard)
-        return None if found is None else signed(NewView(self.view, heard, found.chosen), self._keys)
+        """Build the new primary's signed `NewView`, or return None if more view-change
+        messages are needed.
+        """
+        view_changes = tuple(
+            change for _, change in sorted(self._changes.items()) if change.view == self.view
+        )
+        start = self._compute(view_changes)
+        return None if start is None else signed(NewView(self.view, view_changes, start.chosen), self._keys)
 
     def judge(self, message: NewView) -> Beginning | None:
-        """What the view begins with; None where its primary lies, or it is not his to say.
+        """Verify a `NewView` and return the view's initial state, or None if it is wrong or not from the
+        primary.
 
         "It verifies the correctness of O by performing a computation similar to the one used by the primary."
         """
@@ -99,10 +111,10 @@ class Views:
             or not all(map(self._is_true, message.changes))
         ):
             return None
-        found = self._compute(message.changes)
-        return found if found is not None and found.chosen == message.chosen else None
+        start = self._compute(message.changes)
+        return start if start is not None and start.chosen == message.chosen else None
 
-    def _compute(self, heard: tuple[ViewChange, ...]) -> Beginning | None:
-        if len(heard) < self.quorum:
+    def _compute(self, view_changes: tuple[ViewChange, ...]) -> Beginning | None:
+        if len(view_changes) < self.quorum:
             return None
-        return changes.begin(heard, quorum=self.quorum, faults=self.faults)
+        return changes.begin(view_changes, quorum=self.quorum, faults=self.faults)

@@ -1,4 +1,4 @@
-"""What every Raft member has, whatever its role, and what it wants done next."""
+"""State that every Raft member has in any role, and its pending output."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from gateway.core.errors import InvariantError
 
 
 class Core:
-    """Term and vote, the log, and what is to be done."""
+    """A Raft member's term, vote, log and pending output."""
 
-    def __init__(self, id: NodeId, saved: Saved, settings: Settings) -> None:  # noqa: A002 - the field's word
+    def __init__(self, id: NodeId, saved: Saved, settings: Settings) -> None:  # noqa: A002 - the field name
         self.id: Final = id
         self.settings: Final = settings
         self.term = saved.term
@@ -27,24 +27,24 @@ class Core:
         self.leader = NOBODY
         self.agenda: Final = Agenda[Mark]()
         self.log: Final = ReplicatedLog(saved.log, self.agenda, apply_bytes=settings.apply_bytes)
-        self.voted_durably = 0  # the newest term in which our vote for ourselves is durable
+        self.voted_durably = 0  # newest term in which this member's vote for itself is durable
         self._is_state_new = False
 
     def refuse(self, id: int, reason: str) -> None:  # noqa: A002
-        """Tell who asked that it did not happen."""
+        """Report that request `id` was rejected."""
         self.agenda.events.append(Refused(id, reason, self.leader))
 
     # Term and vote
 
     def set_state(self, term: int, voted_for: NodeId) -> None:
-        """A new term, or a vote in this one."""
+        """Set a new term, or record a vote in the current term."""
         if term < self.term:
-            raise InvariantError(f"raft: term {term} after {self.term}")
+            raise InvariantError(f"raft: term went backwards from {self.term} to {term}")
         self.term, self.voted_for = term, voted_for
         self._is_state_new = True
 
     def heal(self) -> None:
-        """The log is complete again."""
+        """End the quarantine, because the log is complete again."""
         self.is_quarantined = False
         self._is_state_new = True
 
@@ -53,14 +53,14 @@ class Core:
         return Record(Kind.STATE, 0, self.term, data)
 
     def carry(self) -> tuple[Record, ...]:
-        """For the start of a segment."""
+        """Return the records to write at the start of a new log segment."""
         return (self._state(),)
 
-    # What to do
+    # Output
 
     def take(self) -> Ready | None:
-        """Everything there is to do; None for nothing."""
-        if self._is_state_new:  # in front: an entry of a term without the term would be a lie after a crash
+        """Return and clear all pending output, or return None if there is none."""
+        if self._is_state_new:  # write it first: after a crash, no entry may be newer than the saved term
             self.agenda.records.insert(0, self._state())
             self._is_state_new = False
         committed = self.log.take_committed()
@@ -70,7 +70,7 @@ class Core:
         return self.agenda.take(committed, Mark(self.log.view.last, own_vote))
 
     def persisted(self, ready_id: int) -> None:
-        """That one and all before it are durable."""
+        """Record that the `Ready` with `ready_id` and all earlier ones are durable."""
         for mark in self.agenda.persisted(ready_id):
             self.log.persisted(mark)
             self.voted_durably = max(self.voted_durably, mark.state)

@@ -1,4 +1,4 @@
-"""What only a leader does: entries to everybody, what is decided, reads, lease, transfer."""
+"""The Raft leader role: log replication, commitment, reads, leases and leadership transfer."""
 
 from __future__ import annotations
 
@@ -26,44 +26,44 @@ from gateway.cluster.consensus.strategy import (
     WantsSnapshot,
 )
 
-ROUNDS_MAX: Final = 1024  # heartbeats of which the time is known; older ones give no lease
+ROUNDS_MAX: Final = 1024  # heartbeats whose send time is kept; older ones do not extend the lease
 
 
 class Leadership:
-    """One term of one leader."""
+    """The state of a leader for one term."""
 
     def __init__(self, core: Core, now_ns: int) -> None:
         self._core: Final = core
         self._since_ns: Final = now_ns
         self._peers: dict[NodeId, Progress] = {}
         self._round = 0
-        self._sent: deque[tuple[int, int]] = deque(maxlen=ROUNDS_MAX)  # (round, when it was sent)
+        self._sent: deque[tuple[int, int]] = deque(maxlen=ROUNDS_MAX)  # (round, send time)
         self._reads: Final = Reads(core.settings.reads_max)
         self._transfer = NOBODY
         self._transfer_until_ns = 0
-        self._is_lease_over = False  # somebody was told to take over: it may do so at any time from now on
+        self._is_lease_over = False  # `TakeOver` was sent, so another member may become leader at any time
         self.lease_until_ns = 0
         self.beat_ns = now_ns
         self.quorum_ns = now_ns + core.settings.election_ns
         self._follow_members(core.log.view.last + 1)
         self._append(Kind.NOTHING, b"")
 
-    # Entries in
+    # Proposals
 
     def refusal(self) -> str:
-        """Why nothing is taken now; empty where it is."""
+        """Return the reason why proposals are currently rejected, or an empty string."""
         core = self._core
         if self._transfer:
-            return f"member {self._transfer} is taking over"
+            return f"leadership is being transferred to member {self._transfer}"
         log, most = core.log, core.settings.undecided_bytes
         if log.view.bytes > most:
             log.view.trim(log.applied, core.settings.memory_bytes)
             if log.view.bytes > most:
-                return f"{log.view.bytes} bytes are undecided already, at most {most}"
+                return f"{log.view.bytes} bytes are already undecided, the limit is {most}"
         return ""
 
     def propose(self, data: bytes) -> None:
-        """One more command."""
+        """Append a command to the log."""
         self._append(Kind.COMMAND, data)
 
     def _append(self, kind: Kind, data: bytes) -> None:
@@ -72,19 +72,20 @@ class Leadership:
 
     # Members
 
-    def change(self, wanted: Members) -> str:
-        """Begin a change; why not, where that is so."""
+    def change(self, target: Members) -> str:
+        """Start a membership change. Return the rejection reason, or an empty string."""
         core = self._core
         now = core.log.members
-        if problem := quorum.problem_of(wanted) or _turned(wanted, now):
+        if problem := quorum.problem_of(target) or _turned(target, now):
             return problem
-        if not self._has_decided():  # else two leaders could count different majorities for the same entry
-            return "this leader has not decided anything yet, try again"
+        # otherwise two leaders could count different majorities for the same entry
+        if not self._has_decided():
+            return "this leader has not decided any entry yet, try again"
         if now.outgoing or core.log.membership.changed_at > core.log.committed:
-            return "another change is under way"
-        witnesses = tuple(sorted({*wanted.witnesses, *now.witnesses}))  # those that leave are needed, too
-        joint = msgspec.structs.replace(wanted, outgoing=now.voters, witnesses=witnesses)
-        self._enter(joint if set(wanted.voters) != set(now.voters) else wanted)
+            return "another membership change is in progress"
+        witnesses = tuple(sorted({*target.witnesses, *now.witnesses}))  # outgoing witnesses are needed too
+        joint = msgspec.structs.replace(target, outgoing=now.voters, witnesses=witnesses)
+        self._enter(joint if set(target.voters) != set(now.voters) else target)
         return ""
 
     def _enter(self, members: Members) -> None:
@@ -92,26 +93,26 @@ class Leadership:
         self._follow_members(self._core.log.view.last)
 
     def _follow_members(self, first: int) -> None:
-        """New ones are sent entries from `first` on."""
+        """Update the peers to match the membership. New peers are sent entries from index `first`."""
         core = self._core
-        wanted = quorum.everybody(core.log.members) - {core.id}
-        for node in wanted - self._peers.keys():
+        peers = quorum.everybody(core.log.members) - {core.id}
+        for node in peers - self._peers.keys():
             self._peers[node] = Progress(first, in_flight_max=core.settings.in_flight_max)
-        for node in self._peers.keys() - wanted:
+        for node in self._peers.keys() - peers:
             del self._peers[node]
 
     def _finish_change(self) -> None:
-        """The joint set is decided: the new one holds alone from here on (section 6)."""
+        """Switch to the new membership alone once the joint configuration is committed (section 6)."""
         core = self._core
         members = core.log.members
         if members.outgoing and core.log.membership.changed_at <= core.log.committed:
             witnesses = tuple(node for node in members.witnesses if node in members.voters)
             self._enter(msgspec.structs.replace(members, outgoing=(), witnesses=witnesses))
 
-    # Entries out
+    # Replication
 
     def replicate(self) -> None:
-        """Send everybody what is new, as far as they can take it."""
+        """Send new entries to every peer, as far as flow control allows."""
         last = self._core.log.view.last
         for node, progress in self._peers.items():
             while progress.next <= last and progress.may_send():
@@ -145,7 +146,7 @@ class Leadership:
             ]
         previous = progress.next - 1
         previous_term = core.log.view.term_of(previous)
-        assert previous_term is not None  # looked at before
+        assert previous_term is not None  # checked by the caller
         core.agenda.say(
             node,
             Append(
@@ -161,11 +162,11 @@ class Leadership:
         progress.sent(previous + len(entries))
 
     def loaded(self, load: Load, entries: Sequence[Record]) -> None:
-        """Entries for a member came back from the log."""
+        """Send a peer the entries that were loaded from disk for it."""
         progress = self._peers.get(load.reader)
         if progress is None or progress.pace is not Pace.LOAD:
             return
-        if not entries:  # spoiled on disk, or deleted meanwhile
+        if not entries:  # corrupt on disk, or deleted in the meantime
             self._ask_snapshot(load.reader, progress)
             return
         progress.probe()
@@ -175,13 +176,16 @@ class Leadership:
             self._send(load.reader, progress, entries)
 
     def unreachable(self, node: NodeId) -> None:
-        """What was on its way may be lost; loads and snapshots have their own ends."""
+        """Probe `node` again, because messages in flight may be lost.
+
+        Loads and snapshots complete separately.
+        """
         progress = self._peers.get(node)
         if progress is not None and progress.pace is Pace.STREAM:
             progress.probe(progress.match + 1)
 
     def snapshot_sent(self, node: NodeId, *, is_taken: bool) -> None:
-        """A snapshot for a member is through, or failed."""
+        """Handle the end of a snapshot transfer to `node`, successful or not."""
         progress = self._peers.get(node)
         if progress is None or progress.pace is not Pace.SNAPSHOT:
             return
@@ -193,7 +197,10 @@ class Leadership:
     # Time
 
     def tick(self, now_ns: int) -> bool:
-        """Heartbeats. False where this leader must step down: no quorum heard it for too long (9.6)."""
+        """Send heartbeats when due.
+
+        Return False if this leader must step down because no quorum has responded for too long (9.6).
+        """
         if self._transfer and now_ns >= self._transfer_until_ns:
             self._transfer = NOBODY
         if now_ns >= self.quorum_ns:
@@ -205,18 +212,23 @@ class Leadership:
         return True
 
     def deadline_ns(self) -> int:
-        """Of the next heartbeat, or look at who is there."""
+        """Return the time of the next heartbeat or quorum check."""
         return min(self.beat_ns, self.quorum_ns)
 
     def _hears_quorum(self, now_ns: int) -> bool:
         since_ns = now_ns - self._core.settings.election_ns
-        heard = {
-            node for node, one in self._peers.items() if one.heard_ns is not None and one.heard_ns >= since_ns
+        responsive = {
+            node
+            for node, progress in self._peers.items()
+            if progress.heard_ns is not None and progress.heard_ns >= since_ns
         }
-        return quorum.is_quorum(self._core.log.members, heard | {self._core.id})
+        return quorum.is_quorum(self._core.log.members, responsive | {self._core.id})
 
     def beat(self, now_ns: int) -> None:
-        """A heartbeat to everybody. They fall on a grid, so that all groups of a member beat together."""
+        """Send a heartbeat to all peers.
+
+        The times are aligned so that all groups of a member send together.
+        """
         core = self._core
         every_ns = core.settings.heartbeat_ns
         self.beat_ns = (now_ns // every_ns + 1) * every_ns
@@ -226,7 +238,8 @@ class Leadership:
             progress.beat()
             previous = progress.next - 1
             previous_term = core.log.view.term_of(previous)
-            if previous_term is None or progress.pace is Pace.SNAPSHOT:  # its answer says how far it got
+            # the response reports the peer's progress
+            if previous_term is None or progress.pace is Pace.SNAPSHOT:
                 previous, previous_term = core.log.view.last, core.log.view.last_term
             core.agenda.say(
                 node,
@@ -241,23 +254,26 @@ class Leadership:
             )
         self._count_rounds()
 
-    # Answers
+    # Responses
 
-    def appended(self, sender: NodeId, answer: Appended, now_ns: int) -> None:
-        """A member took entries, or refused them."""
+    def appended(self, sender: NodeId, response: Appended, now_ns: int) -> None:
+        """Handle a member's response to `Append`."""
         progress = self._peers.get(sender)
         if progress is None:
             return
         progress.heard_ns = now_ns
         view = self._core.log.view
-        agreed = view.agrees_below(answer.index, answer.hint_term)[0] if answer.is_refused else 0
-        progress.answered(answer, agreed)
+        agreed = view.agrees_below(response.index, response.hint_term)[0] if response.is_refused else 0
+        progress.answered(response, agreed)
         self._count_rounds()
         if sender == self._transfer:
             self._hand_over()
 
     def decide(self) -> None:
-        """An entry is decided once a quorum has it, and it is of this term (5.4.2)."""
+        """Advance the commit index.
+
+        An entry commits once a quorum has it and it is from this term (5.4.2).
+        """
         core = self._core
         if core.log.committed == core.log.view.last:
             return
@@ -271,7 +287,7 @@ class Leadership:
 
     @property
     def is_removed(self) -> bool:
-        """Whether a decided change left us out."""
+        """Whether a committed membership change has removed this member."""
         core = self._core
         members = core.log.members
         if core.id in members.voters or core.id in members.outgoing:
@@ -281,7 +297,10 @@ class Leadership:
     # Reads (dissertation, 6.4)
 
     def read(self, id: int, by: NodeId, now_ns: int) -> bool:  # noqa: A002
-        """Answer once a quorum has confirmed that we lead; at once within a lease. False: too many wait."""
+        """Serve a read once a quorum has confirmed the leadership, or immediately under a lease.
+
+        Return False if too many reads are pending.
+        """
         core = self._core
         if self._has_decided() and now_ns < self.lease_until_ns and core.settings.lease_reads:
             self._answer(id, by, core.log.committed)
@@ -289,7 +308,7 @@ class Leadership:
         return self._reads.take(id, by)
 
     def ask_rounds(self, now_ns: int) -> None:
-        """One heartbeat for all reads that came since the last one."""
+        """Send one heartbeat round for all reads that arrived since the last round."""
         if self._has_decided() and self._reads.begin(self._round + 1, self._core.log.committed):
             self.beat(now_ns)
 
@@ -302,8 +321,8 @@ class Leadership:
             _, sent_ns = self._sent.popleft()
             if not self._is_lease_over:
                 self.lease_until_ns = sent_ns + core.settings.lease_ns
-        for asked in self._reads.confirmed(confirmed):
-            self._answer(asked.id, asked.by, asked.index)
+        for request in self._reads.confirmed(confirmed):
+            self._answer(request.id, request.by, request.index)
 
     def _round_of(self, node: NodeId) -> int:
         return self._round if node == self._core.id else self._peers[node].round
@@ -316,23 +335,29 @@ class Leadership:
             core.agenda.say(by, ReadAt(core.term, id, index))
 
     def _has_decided(self) -> bool:
-        """Whether an entry of this term is decided: before that, what was decided is not known (8)."""
+        """Return whether an entry of this term is committed.
+
+        Until then the commit index is uncertain (section 8).
+        """
         return self._core.log.view.term_of(self._core.log.committed) == self._core.term
 
     def end(self) -> None:
-        """Nobody waits for a leader that is none."""
+        """Reject the pending local reads, because this leadership has ended."""
         for id_ in self._reads.of(self._core.id):
-            self._core.refuse(id_, "this member leads no more")
+            self._core.refuse(id_, "this member is no longer the leader")
 
     # Transfer (dissertation, 3.10)
 
     def transfer(self, change: Transfer, now_ns: int) -> str:
-        """Let another member take over; why not, where that is so."""
+        """Start transferring leadership to another member.
+
+        Return the rejection reason, or an empty string.
+        """
         core, to = self._core, change.to
         if to == core.id:
-            return f"member {to} leads already"
+            return f"member {to} is already the leader"
         if to not in core.log.members.voters or to in core.log.members.witnesses:
-            return f"member {to} cannot lead: it is no voter that keeps data"
+            return f"member {to} cannot lead: it is not a voter that stores data"
         self._transfer = to
         self._transfer_until_ns = now_ns + core.settings.election_ns
         self._hand_over()
@@ -346,10 +371,13 @@ class Leadership:
             self._core.agenda.say(self._transfer, TakeOver(self._core.term))
 
 
-def _turned(wanted: Members, now: Members) -> str:
-    """A witness has no data to become anything else with, and nobody forgets what he has."""
-    stay = quorum.everybody(wanted) & quorum.everybody(now)
-    turned = stay & (set(wanted.witnesses) ^ set(now.witnesses))
+def _turned(target: Members, now: Members) -> str:
+    """Return an error if an existing member would become or stop being a witness, otherwise an empty string.
+
+    A witness has no data for another role, and a full member cannot discard its data.
+    """
+    stay = quorum.everybody(target) & quorum.everybody(now)
+    turned = stay & (set(target.witnesses) ^ set(now.witnesses))
     return (
-        f"member {min(turned)} cannot begin or end to be a witness: add it under a new id" if turned else ""
+        f"member {min(turned)} cannot become or stop being a witness: add it under a new ID" if turned else ""
     )

@@ -1,4 +1,4 @@
-"""What Raft members say to each other: the calls of figure 2 of the extended paper, as messages."""
+"""Raft messages: the RPCs in figure 2 of the extended paper."""
 
 from __future__ import annotations
 
@@ -10,17 +10,20 @@ from gateway.cluster.consensus.strategy import Record
 
 
 class Vote(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """RequestVote. A trial (dissertation, 9.6) asks who would vote for us in `term`, and changes nothing."""
+    """RequestVote.
+
+    With `is_trial` it is a pre-vote for `term`, which changes no state (dissertation, 9.6).
+    """
 
     term: int
     last_index: int
     last_term: int
     is_trial: bool = False
-    is_transfer: bool = False  # the leader asked for it: to have heard of a leader is no reason to refuse
+    is_transfer: bool = False  # leadership transfer: vote even if the current leader is still alive
 
 
 class Voted(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Answer to `Vote`. Of a trial that is granted: the term asked for."""
+    """Response to `Vote`. A granted pre-vote carries the requested term."""
 
     term: int
     is_granted: bool
@@ -28,21 +31,21 @@ class Voted(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Append(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """AppendEntries; without entries it is a heartbeat."""
+    """AppendEntries. Without entries it is a heartbeat."""
 
     term: int
     previous_index: int
     previous_term: int
     committed: int
-    round: int  # of heartbeats: the answer names it, and so proves when the leader was still one
+    round: int  # heartbeat round, echoed in the response to prove when the sender was still the leader
     entries: tuple[Record, ...] = ()
-    losses: int = 0  # of the receiver's log, as the leader knows; see `Appended`
+    losses: int = 0  # the receiver's log loss count, as known to the leader; see `Appended`
 
 
 class Appended(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Answer to `Append`. Accepted: entries up to `index` are durable and equal.
+    """Response to `Append`. If accepted, the entries up to `index` are durable and match the leader's.
 
-    Refused: the receiver's log may agree at `index`, where it has `hint_term`, and does not after it.
+    If rejected, the follower's log may match at `index`, where it has `hint_term`, but not after it.
     """
 
     term: int
@@ -50,24 +53,25 @@ class Appended(msgspec.Struct, frozen=True, array_like=True, tag=4):
     round: int
     is_refused: bool = False
     hint_term: int = 0
-    losses: int = 0  # how often the receiver lost a part of its log: answers from before a loss are void
+    # number of times the follower lost part of its log; responses from before a loss are void
+    losses: int = 0
 
 
 class TakeOver(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """TimeoutNow (dissertation, 3.10): begin an election at once."""
+    """TimeoutNow (dissertation, 3.10): the receiver should start an election immediately."""
 
     term: int
 
 
 class AskRead(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """A member asks the leader for an index to read at."""
+    """A member's request to the leader for a read index."""
 
     term: int
     id: int
 
 
 class ReadAt(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """Answer to `AskRead`; index 0: not now."""
+    """Response to `AskRead`. Index 0 means that the read cannot be served now."""
 
     term: int
     id: int

@@ -1,4 +1,4 @@
-"""What a leader knows of one member: figure 2's nextIndex and matchIndex, and what is on its way."""
+"""A leader's record of one follower: nextIndex and matchIndex (figure 2), and the messages in flight."""
 
 from __future__ import annotations
 
@@ -10,58 +10,61 @@ from gateway.cluster.consensus.raft.messages import Appended
 
 
 class Pace(enum.Enum):
-    """How entries go to a member."""
+    """The mode in which entries are sent to a follower."""
 
-    PROBE = "probe"  # one message at a time, until the logs agree
-    STREAM = "stream"  # one behind the other
-    LOAD = "load"  # the entries come from disk first
-    SNAPSHOT = "snapshot"  # it gets a snapshot
+    PROBE = "probe"  # one message at a time, until the logs match
+    STREAM = "stream"  # pipelined messages
+    LOAD = "load"  # waiting for entries to be loaded from disk
+    SNAPSHOT = "snapshot"  # a snapshot is being sent
 
 
 class Progress:
-    """One member. `match` is what it said; `next` is a guess while probing."""
+    """Replication progress of one follower. `match` is acknowledged; `next` is a guess while probing."""
 
     def __init__(self, next_index: int, *, in_flight_max: int) -> None:
-        self.match = 0  # durable there, and equal
+        self.match = 0  # last index that is durable on the follower and matches the leader's log
         self.next = next_index
         self.pace = Pace.PROBE
         self.heard_ns: int | None = None
-        self.round = 0  # the newest heartbeat it answered
-        self.losses = 0  # how often it had lost a part of its log
+        self.round = 0  # newest heartbeat round acknowledged
+        self.losses = 0  # number of times the follower has lost part of its log
         self._in_flight_max: Final = in_flight_max
-        self._in_flight: deque[int] = deque()  # the last entry of each message
+        self._in_flight: deque[int] = deque()  # last index of each unacknowledged message
         self._is_probe_out = False
-        self._taken_at = 0  # the round after which a refusal shows that a snapshot did not help; 0: not known
+        self._taken_at = 0  # round after which a rejection means that the snapshot was lost; 0 if unknown
 
     def may_send(self) -> bool:
-        """Whether entries may go to it now."""
+        """Return whether entries may be sent to the follower now."""
         if self.pace is Pace.PROBE:
             return not self._is_probe_out
         return self.pace is Pace.STREAM and len(self._in_flight) < self._in_flight_max
 
     def sent(self, last: int) -> None:
-        """Entries up to `last` are on their way."""
+        """Record that the entries up to `last` have been sent."""
         if self.pace is Pace.PROBE:
             self._is_probe_out = True
             return
         self._in_flight.append(last)
         self.next = last + 1
 
-    def answered(self, answer: Appended, agreed: int) -> None:
-        """`agreed`: of a refusal, the last entry where both logs may be equal."""
-        self.round = max(self.round, answer.round)
-        if answer.losses < self.losses:
-            return  # what it had then is gone
-        if answer.losses > self.losses:
-            self.losses = answer.losses
+    def answered(self, response: Appended, agreed: int) -> None:
+        """Update the progress from a response.
+
+        For a rejection, `agreed` is the last index where the logs may match.
+        """
+        self.round = max(self.round, response.round)
+        if response.losses < self.losses:
+            return  # stale response from before the follower lost its log
+        if response.losses > self.losses:
+            self.losses = response.losses
             self.match = 0
-        if answer.is_refused:
-            if self.pace is Pace.SNAPSHOT and self._taken_at and answer.round > self._taken_at:
-                self.probe(agreed + 1)  # it was taken, and lost again
+        if response.is_refused:
+            if self.pace is Pace.SNAPSHOT and self._taken_at and response.round > self._taken_at:
+                self.probe(agreed + 1)  # the snapshot was installed and then lost
             elif self.pace in {Pace.PROBE, Pace.STREAM} and agreed >= self.match:
                 self.probe(agreed + 1)
             return
-        self.match = max(self.match, answer.index)
+        self.match = max(self.match, response.index)
         self.next = max(self.next, self.match + 1)
         while self._in_flight and self._in_flight[0] <= self.match:
             self._in_flight.popleft()
@@ -70,21 +73,21 @@ class Progress:
             self.next = self.match + 1
 
     def wait_for_snapshot(self) -> None:
-        """What it needs is no longer in the log."""
+        """Switch to snapshot mode, because the entries that the follower needs are no longer in the log."""
         self.pace = Pace.SNAPSHOT
         self._taken_at = 0
 
     def snapshot_taken(self, round_: int) -> None:
-        """It has one; what it answers to later heartbeats shows that."""
+        """Record that the follower accepted a snapshot. Its responses to later heartbeats confirm this."""
         self._taken_at = round_
 
     def probe(self, next_index: int | None = None) -> None:
-        """What was on its way may be lost: find out again where the logs agree."""
+        """Switch to probing to find where the logs match, because messages in flight may be lost."""
         self.pace = Pace.PROBE
         self.next = max(self.match + 1, self.next if next_index is None else next_index)
         self._in_flight.clear()
         self._is_probe_out = False
 
     def beat(self) -> None:
-        """A heartbeat went out: a probe that was lost may be repeated."""
+        """Allow a lost probe to be resent, now that a heartbeat has been sent."""
         self._is_probe_out = False

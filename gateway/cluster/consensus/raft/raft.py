@@ -1,9 +1,8 @@
-"""Raft: one member of one group. Implements `Strategy`.
+"""Raft state machine for one member of one group. Implements `Strategy`.
 
-After Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm (Extended Version)", and
-Ongaro's dissertation (clauses with a dot and a number above 2 are the dissertation's where it says so):
-trial votes and checked quorums (9.6), transfer of leadership (3.10), reads without log entries (6.4), joint
-consensus (section 6 of the paper).
+Follows Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm (Extended Version)", with
+joint consensus (section 6). From Ongaro's dissertation it adds pre-vote and check-quorum (9.6), leadership
+transfer (3.10) and reads without log entries (6.4). Section numbers refer to the dissertation where noted.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ from gateway.core.errors import LocalProtocolError
 
 
 class Role(enum.Enum):
-    """Figure 4, and the trial before an election (dissertation, 9.6)."""
+    """The Raft roles of figure 4, plus `TRIAL` for the pre-vote before an election (dissertation, 9.6)."""
 
     FOLLOWER = "follower"
     TRIAL = "trial"
@@ -56,10 +55,13 @@ class Role(enum.Enum):
 
 
 class Raft:
-    """One member. Everything durable goes through `ready`; see `Strategy` for the verbs."""
+    """One Raft member. All writes to disk go through `ready`. See `Strategy` for the methods."""
 
     def __init__(self, id: NodeId, saved: Saved, settings: Settings, *, seed: int, now_ns: int) -> None:  # noqa: A002
-        """`seed`: other members get other ones, so that their time-outs differ."""
+        """Initialise the member.
+
+        `seed` must differ between members so that their election timeouts differ.
+        """
         self._core: Final = Core(id, saved, settings)
         self._settings: Final = settings
         self._chance: Final = SplitMix64(seed)
@@ -67,7 +69,7 @@ class Raft:
         self._leadership: Leadership | None = None
         self._votes: dict[NodeId, bool] = {}
         self._errands: Final = PendingReads(settings.reads_max, settings.election_ns)
-        # What we answered to a leader right before a crash may hold its lease: it is not known any more.
+        # A response sent just before a crash may have extended a leader's lease, so assume recent contact.
         self._heard_ns = now_ns
         self._election_ns = 0
         self._answer: tuple[NodeId, Appended] | None = None
@@ -76,7 +78,7 @@ class Raft:
     # Messages
 
     def step(self, sender: NodeId, message: Any, now_ns: int) -> None:
-        """A message of another member."""
+        """Handle a message from another member."""
         entries = getattr(message, "entries", ())
         if entries and has_invalid_entries(entries):
             return
@@ -91,13 +93,14 @@ class Raft:
         handle(self, sender, message, now_ns)
 
     def _takes_term(self, sender: NodeId, message: Any, now_ns: int) -> bool:
-        """Whether a higher term is a reason to follow it; else the message may still be answered."""
+        """Return whether to adopt the message's higher term. If not, a pre-vote is still handled here."""
         if isinstance(message, Vote):
             if message.is_trial:
                 self._judge_trial(sender, message, now_ns)
                 return False
-            return message.is_transfer or not self._hears_leader(now_ns)  # do not be disrupted (4.2.3)
-        if isinstance(message, Voted) and message.is_granted:  # of a trial: it names the next term
+            # ignore disruptive candidates (4.2.3)
+            return message.is_transfer or not self._hears_leader(now_ns)
+        if isinstance(message, Voted) and message.is_granted:  # a granted pre-vote carries the next term
             if self._role is Role.TRIAL:
                 self._count(sender, now_ns, is_granted=True)
             return False
@@ -108,7 +111,8 @@ class Raft:
         if vote.term < core.term or vote.is_trial:
             core.agenda.say(sender, Voted(core.term, is_granted=False, is_trial=vote.is_trial))
             return
-        # Another member's answer may have brought us to this term while a leader counts on us (6.4.1).
+        # Another member's response may have raised the term while a leader's lease relies on this member
+        # (6.4.1).
         is_free = core.voted_for == sender or (
             core.voted_for == NOBODY and (vote.is_transfer or not self._hears_leader(now_ns))
         )
@@ -122,15 +126,17 @@ class Raft:
             core.agenda.say(sender, Voted(core.term, is_granted=False))
 
     def _is_up_to_date(self, vote: Vote) -> bool:
-        """5.4.1: the last entries' terms, then the lengths of the logs."""
+        """Return whether the candidate's log is at least as up to date: by last term, then by
+        length (5.4.1).
+        """
         view = self._core.log.view
         return (vote.last_term, vote.last_index) >= (view.last_term, view.last)
 
     def _on_append(self, sender: NodeId, message: Append, now_ns: int) -> None:
         core = self._core
         if message.term < core.term:
-            refusal = Appended(core.term, 0, message.round, is_refused=True, losses=core.losses)
-            core.agenda.say(sender, refusal)
+            rejection = Appended(core.term, 0, message.round, is_refused=True, losses=core.losses)
+            core.agenda.say(sender, rejection)
             return
         if core.leader != sender:
             self._follow(core.term, sender, now_ns)
@@ -138,15 +144,15 @@ class Raft:
         self._wait_for_leader(now_ns)
         previous = message.previous_index
         entries = message.entries
-        if previous < core.log.committed:  # decided, so equal: begin behind it
+        if previous < core.log.committed:  # committed entries are identical, so skip them
             entries = entries[core.log.committed - previous :]
             previous = core.log.committed
         elif core.log.view.term_of(previous) != message.previous_term:
             index, term = core.log.view.agrees_below(previous, message.previous_term)
-            refusal = Appended(
+            rejection = Appended(
                 core.term, index, message.round, is_refused=True, hint_term=term, losses=core.losses
             )
-            core.agenda.say(sender, refusal)
+            core.agenda.say(sender, rejection)
             return
         verified = previous + len(entries)
         core.log.take(entries)
@@ -155,15 +161,16 @@ class Raft:
             self._look_whole(message)
         if message.entries:
             self._answer = (sender, Appended(core.term, verified, message.round, losses=core.losses))
-        else:  # says no more than what is durable already, and so does not wait for the disk
+        else:  # acknowledges only what is already durable, so it need not wait for the disk
             durable = min(verified, core.log.durable)
             core.agenda.say(sender, Appended(core.term, durable, message.round, losses=core.losses))
 
     def _look_whole(self, message: Append) -> None:
-        """Whether everything that was ever decided is here again.
+        """End the quarantine if the log again contains everything that was ever committed.
 
-        What was decided because we once had it was so before the leader knew of our loss: all of that is in
-        what it calls decided since, once an entry of its own term is among it.
+        Any entry committed with this member's lost acknowledgement was committed before the leader learned of
+        the loss. The leader's later commit index therefore covers it, once it includes an entry of the
+        leader's own term.
         """
         core = self._core
         is_durable = message.committed <= core.log.durable
@@ -172,41 +179,45 @@ class Raft:
             core.heal()
             core.agenda.events.append(Healed())
 
-    def _on_appended(self, sender: NodeId, answer: Appended, now_ns: int) -> None:
-        if self._leadership is not None and answer.term == self._core.term:
-            self._leadership.appended(sender, answer, now_ns)  # `ready` looks what is decided with it
+    def _on_appended(self, sender: NodeId, response: Appended, now_ns: int) -> None:
+        if self._leadership is not None and response.term == self._core.term:
+            self._leadership.appended(sender, response, now_ns)  # `ready` advances the commit index
 
     def _on_take_over(self, sender: NodeId, message: TakeOver, now_ns: int) -> None:
         if message.term == self._core.term and sender == self._core.leader and self._may_lead():
             self._campaign(now_ns, is_transfer=True)
 
     def _on_ask_read(self, sender: NodeId, message: AskRead, now_ns: int) -> None:
-        lead = self._leadership
-        if lead is None or not lead.read(message.id, sender, now_ns):
+        leadership = self._leadership
+        if leadership is None or not leadership.read(message.id, sender, now_ns):
             self._core.agenda.say(sender, ReadAt(self._core.term, message.id, 0))
 
-    def _on_read_at(self, sender: NodeId, answer: ReadAt, now_ns: int) -> None:  # noqa: ARG002 - one shape for all
-        if not self._errands.end(answer.id):
+    def _on_read_at(self, sender: NodeId, response: ReadAt, now_ns: int) -> None:  # noqa: ARG002 - handler
+        if not self._errands.end(response.id):
             return
-        if answer.index:
-            self._core.agenda.reads.append(Read(answer.id, answer.index))
+        if response.index:
+            self._core.agenda.reads.append(Read(response.id, response.index))
         else:
-            self._core.refuse(answer.id, "the leader cannot answer now")
+            self._core.refuse(response.id, "the leader cannot serve the read now")
 
     # Elections
 
     def _hears_leader(self, now_ns: int) -> bool:
-        """Whether a leader was heard so lately that nobody else may be elected."""
+        """Return whether a leader was in contact so recently that no other member may be elected."""
         return now_ns < self._heard_ns + self._settings.election_ns or self._leadership is not None
 
     def _judge_trial(self, sender: NodeId, vote: Vote, now_ns: int) -> None:
-        """Whether we would vote for it; nothing changes here, so nothing must be durable."""
+        """Respond to a pre-vote. No state changes, so nothing needs to be persisted."""
         core = self._core
         would = not core.is_quarantined and not self._hears_leader(now_ns) and self._is_up_to_date(vote)
         core.agenda.say(sender, Voted(vote.term if would else core.term, is_granted=would, is_trial=True))
 
     def _may_lead(self) -> bool:
-        """Whoever is being removed may still be needed, until that is decided (dissertation, 4.2.2)."""
+        """Return whether this member may stand for election.
+
+        A member that is being removed may still be needed until the change is committed (dissertation,
+        4.2.2).
+        """
         core = self._core
         before = core.log.membership.before(core.log.committed)
         may = [quorum.all_voters(members) - set(members.witnesses) for members in (core.log.members, before)]
@@ -228,13 +239,16 @@ class Raft:
             self._votes[core.id] = True
             self._look_elected(now_ns)
 
-    def _on_voted(self, sender: NodeId, answer: Voted, now_ns: int) -> None:
-        """Of this term; a trial that is granted names the next one and is counted before."""
+    def _on_voted(self, sender: NodeId, response: Voted, now_ns: int) -> None:
+        """Count a vote response for the current term.
+
+        Granted pre-votes carry the next term and are counted earlier.
+        """
         if (
-            self._role is (Role.TRIAL if answer.is_trial else Role.CANDIDATE)
-            and answer.term == self._core.term
+            self._role is (Role.TRIAL if response.is_trial else Role.CANDIDATE)
+            and response.term == self._core.term
         ):
-            self._count(sender, now_ns, is_granted=answer.is_granted and not answer.is_trial)
+            self._count(sender, now_ns, is_granted=response.is_granted and not response.is_trial)
 
     def _count(self, voter: NodeId, now_ns: int, *, is_granted: bool) -> None:
         self._votes[voter] = is_granted
@@ -243,16 +257,16 @@ class Raft:
     def _look_elected(self, now_ns: int) -> None:
         core = self._core
         granted = {node for node, is_granted in self._votes.items() if is_granted}
-        refused = self._votes.keys() - granted
+        denied = self._votes.keys() - granted
         if quorum.is_quorum(core.log.members, granted):
             if self._role is Role.TRIAL:
                 self._campaign(now_ns)
             elif (
                 core.id in granted
-            ):  # without our own durable vote, a crash could make us lead this term twice
+            ):  # unless its own vote is durable, this member could lead the term twice after a crash
                 self._lead(now_ns)
-        elif quorum.is_lost(core.log.members, refused):
-            self._role = Role.FOLLOWER  # until the next time-out
+        elif quorum.is_lost(core.log.members, denied):
+            self._role = Role.FOLLOWER  # until the next election timeout
 
     def _lead(self, now_ns: int) -> None:
         self._role = Role.LEADER
@@ -279,20 +293,24 @@ class Raft:
     # Time
 
     def _wait_for_leader(self, now_ns: int) -> None:
-        """5.2: time-outs are random, so that few members become candidates at once."""
-        is_asked = self._role is Role.CANDIDATE  # whoever votes alone waits for his disk all the same
-        alone = quorum.all_voters(self._core.log.members) == {self._core.id} and not is_asked
-        patience_ns = self._settings.election_ns + self._chance.below(self._settings.election_ns)
-        self._election_ns = now_ns + (0 if alone else patience_ns)
+        """Restart the election timer.
+
+        The timeout is random, so that few members become candidates at once (5.2).
+        """
+        # even a sole voter must wait for its vote to reach the disk
+        is_candidate = self._role is Role.CANDIDATE
+        alone = quorum.all_voters(self._core.log.members) == {self._core.id} and not is_candidate
+        timeout_ns = self._settings.election_ns + self._chance.below(self._settings.election_ns)
+        self._election_ns = now_ns + (0 if alone else timeout_ns)
 
     def deadline_ns(self) -> int | None:
-        """When `tick` has something to do."""
+        """Return the time at which `tick` next has work to do."""
         if self._leadership is not None:
             return self._leadership.deadline_ns()
         return self._election_ns
 
     def tick(self, now_ns: int) -> None:
-        """Heartbeats of a leader, an election where there is none."""
+        """Send heartbeats as the leader, or start an election if the election timeout has expired."""
         if self._leadership is not None:
             if not self._leadership.tick(now_ns):
                 self._follow(self._core.term, NOBODY, now_ns)
@@ -304,52 +322,52 @@ class Raft:
                 self._set_leader(NOBODY)
                 self._wait_for_leader(now_ns)
 
-    # What is asked of us
+    # Requests
 
-    def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002, ARG002 - the protocol's
+    def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002, ARG002 - Strategy signature
         """As `Strategy.propose`."""
-        lead = self._leadership
-        if lead is None:
-            self._core.refuse(id, "this member does not lead")
-        elif reason := lead.refusal():
+        leadership = self._leadership
+        if leadership is None:
+            self._core.refuse(id, "this member is not the leader")
+        elif reason := leadership.refusal():
             self._core.refuse(id, reason)
         else:
-            lead.propose(data)
+            leadership.propose(data)
 
     def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002
-        """As `Strategy.read_index`; a follower asks its leader."""
-        core, lead = self._core, self._leadership
+        """As `Strategy.read_index`. A follower forwards the request to its leader."""
+        core, leadership = self._core, self._leadership
         self._give_up_reads(now_ns)
-        if lead is not None:
-            if not lead.read(id, core.id, now_ns):
-                core.refuse(id, f"{self._settings.reads_max} reads wait already")
+        if leadership is not None:
+            if not leadership.read(id, core.id, now_ns):
+                core.refuse(id, f"{self._settings.reads_max} reads are already pending")
         elif core.leader == NOBODY:
             core.refuse(id, "there is no leader")
         elif not self._errands.take(id, now_ns):
-            core.refuse(id, f"{self._settings.reads_max} reads wait already")
+            core.refuse(id, f"{self._settings.reads_max} reads are already pending")
         else:
             core.agenda.say(core.leader, AskRead(core.term, id))
 
     def _give_up_reads(self, now_ns: int) -> None:
         for id_ in self._errands.late(now_ns):
-            self._core.refuse(id_, "the leader did not answer")
+            self._core.refuse(id_, "the leader did not respond")
 
     def reconfigure(self, change: Members | Transfer, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.reconfigure`."""
-        lead = self._leadership
-        if lead is None:
-            reason = "this member does not lead"
+        leadership = self._leadership
+        if leadership is None:
+            reason = "this member is not the leader"
         elif isinstance(change, Transfer):
-            reason = lead.transfer(change, now_ns)
+            reason = leadership.transfer(change, now_ns)
         else:
-            reason = lead.refusal() or lead.change(change)
+            reason = leadership.refusal() or leadership.change(change)
         if reason:
             self._core.refuse(id, reason)
 
-    # What was done
+    # Completion callbacks
 
     def persisted(self, ready_id: int) -> None:
-        """As `Strategy.persisted`. What follows from it comes with the next `ready`."""
+        """As `Strategy.persisted`. Any resulting output is returned by the next `ready`."""
         self._core.persisted(ready_id)
 
     def applied(self, upto: int) -> None:
@@ -374,7 +392,7 @@ class Raft:
         if snapshot.index > core.log.committed:
             if (
                 core.log.view.term_of(snapshot.index) == snapshot.term
-            ):  # we have it all, and now know that it is decided
+            ):  # the log already has these entries, now known to be committed
                 core.log.committed = snapshot.index
             else:
                 core.log.replace(snapshot)
@@ -397,7 +415,7 @@ class Raft:
         if self._leadership is not None:
             self._leadership.snapshot_sent(peer, is_taken=is_taken)
 
-    # What to do
+    # Output
 
     def ready(self, now_ns: int) -> Ready | None:
         """As `Strategy.ready`."""
@@ -406,7 +424,7 @@ class Raft:
             self._count(core.id, now_ns, is_granted=True)
         if self._leadership is not None:
             self._leadership.decide()
-            if self._leadership.is_removed:  # it steps down once that is decided (6)
+            if self._leadership.is_removed:  # step down once the removal is committed (section 6)
                 self._follow(core.term, NOBODY, now_ns)
             else:
                 self._leadership.ask_rounds(now_ns)
@@ -424,7 +442,7 @@ class Raft:
         """As `Strategy.snapshot_at`."""
         term = self._core.log.view.term_of(index)
         if term is None or index > self._core.log.applied:
-            raise LocalProtocolError(f"raft: no snapshot can be made of entry {index}")
+            raise LocalProtocolError(f"raft: cannot snapshot entry {index}")
         return Snapshot(index, term, self._core.log.membership.at(index))
 
     def audit(self) -> Audit:

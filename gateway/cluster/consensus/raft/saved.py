@@ -1,4 +1,4 @@
-"""What a Raft member finds in its log when it starts."""
+"""Raft state recovered from a member's log at startup."""
 
 from __future__ import annotations
 
@@ -11,27 +11,28 @@ from gateway.cluster.consensus.strategy import NOBODY, Kind, Members, NodeId, Re
 
 
 class Promise(msgspec.Struct, frozen=True, array_like=True):
-    """The data of a STATE record; its term stands in the record."""
+    """The data of a STATE record. The term is stored in the record itself."""
 
     voted_for: NodeId = NOBODY
-    is_quarantined: bool = False  # a part of the log was lost: no votes until it is complete again
-    losses: int = 0  # how often that happened
+    # part of the log was lost; the member does not vote until it is complete again
+    is_quarantined: bool = False
+    losses: int = 0  # number of times part of the log was lost
 
 
 _PROMISE: Final = msgspec.msgpack.Decoder(Promise)
 
 
 class Saved:
-    """Feed it every record of the group, oldest first; then give it to `Raft`."""
+    """Recovered Raft state. Add every record of the group, oldest first, then pass it to `Raft`."""
 
     def __init__(self, members: Members, *, memory_bytes_max: int) -> None:
-        """`members`: of a new cluster, those it begins with."""
+        """Initialise an empty state. `members` is the initial membership of a new cluster."""
         self.term = 0
         self.promise = Promise()
         self.log: Final = RecoveredLog(members, memory_bytes_max=memory_bytes_max)
 
     def add(self, record: Record) -> None:
-        """One more. Raises `InvariantError` for one that cannot follow."""
+        """Replay one record. Raise `InvariantError` if it cannot follow the previous ones."""
         if record.kind == Kind.STATE:
             self.term = record.term
             self.promise = _PROMISE.decode(record.data)
@@ -39,5 +40,5 @@ class Saved:
             self.log.add(record)
 
     def settle(self, snapshot: Snapshot) -> None:
-        """The newest durable snapshot; see `RecoveredLog.settle`."""
+        """Apply the newest durable snapshot. See `RecoveredLog.settle`."""
         self.log.settle(snapshot)

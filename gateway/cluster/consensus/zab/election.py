@@ -1,7 +1,8 @@
-"""Phase 0: members tell each other whom they would follow, until a majority agrees on one.
+"""Zab phase 0: members exchange votes until a majority agrees on a leader.
 
-ZooKeeper's fast leader election: votes rise towards the member with the newest history, rounds keep late
-votes of an earlier election out, and who has a leader already says so to those that look for one.
+This is ZooKeeper's fast leader election. Votes converge on the member with the newest history, round numbers
+exclude late votes from earlier elections, and members that already have a leader report it to those still
+looking.
 """
 
 from __future__ import annotations
@@ -16,11 +17,11 @@ from gateway.cluster.consensus.zab.settings import Settings
 
 
 class Election:
-    """One search for a leader. `elected` tells who it is, once that is settled."""
+    """One leader election. `elected` is set once the result is final."""
 
     def __init__(
         self,
-        own: Vote,
+        own_vote: Vote,
         round_: int,
         members: Members,
         settings: Settings,
@@ -29,28 +30,28 @@ class Election:
         *,
         node: NodeId,
     ) -> None:
-        """`own`: for ourselves, where we may lead."""
+        """Start the election. `own_vote` is this member's initial vote: for itself, if it may lead."""
         self.round = round_
         self.elected: NodeId | None = None
         self._node: Final = node
-        self._own: Final = own
-        self._vote = own
+        self._own: Final = own_vote
+        self._vote = own_vote
         self._members: Final = members
         self._settings: Final = settings
         self._say: Final = say
         self._others: Final = set(quorum.all_voters(members) - {node})
-        self._votes: dict[NodeId, Vote] = {node: own}
-        self._decide_ns: int | None = None  # no better vote until then, and it is settled
+        self._votes: dict[NodeId, Vote] = {node: own_vote}
+        self._decide_ns: int | None = None  # the result is final unless a better vote arrives by this time
         self._again_ns = now_ns
         self._wait_ns = settings.heartbeat_ns
         self.tick(now_ns)
 
     def deadline_ns(self) -> int:
-        """When `tick` has something to do."""
+        """Return the time at which `tick` next has work to do."""
         return self._again_ns if self._decide_ns is None else min(self._decide_ns, self._again_ns)
 
     def tick(self, now_ns: int) -> None:
-        """Settle, or say it again: words are lost."""
+        """Finalise the result when due, or resend the vote in case it was lost."""
         if self._decide_ns is not None and now_ns >= self._decide_ns:
             self.elected = self._vote.leader
         elif now_ns >= self._again_ns:
@@ -64,20 +65,24 @@ class Election:
             self._say(node, self.notification())
 
     def notification(self) -> Notification:
-        """What we say now."""
+        """Return the notification that carries this member's current vote."""
         return Notification(self.round, self._vote, Standing.LOOKING)
 
     def take(self, sender: NodeId, message: Notification, now_ns: int) -> None:
-        """Somebody's vote. He may know of newer members, himself among them, and need ours."""
+        """Handle another member's vote.
+
+        The sender may belong to a newer membership and need this member's vote, so it is added to the
+        recipients.
+        """
         self._others.add(sender)
         if message.standing is Standing.LEADING:
             self.round = max(self.round, message.round)
-            self.elected = sender  # discovery finds out whether it may: our list of members may be old
+            self.elected = sender  # the local membership may be stale; discovery checks whether it may lead
             return
         if message.standing is Standing.FOLLOWING:
             self._others.update({message.vote.leader} - {self._node})
             if message.vote.leader == self._node:
-                self._votes[sender] = self._own  # he waits for us already
+                self._votes[sender] = self._own  # the sender is already waiting for this member to lead
                 self._look(now_ns)
             return
         if message.round > self.round:

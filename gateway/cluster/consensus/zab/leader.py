@@ -1,4 +1,4 @@
-"""What only a leader does: phase 1 discovers the epoch, phase 2 makes followers equal, phase 3 broadcasts."""
+"""The Zab leader role: discovery (phase 1), synchronisation (phase 2) and broadcast (phase 3)."""
 
 from __future__ import annotations
 
@@ -36,20 +36,20 @@ from gateway.cluster.consensus.zab.settings import Settings
 
 
 class _Follower(msgspec.Struct):
-    """What a leader knows of a member that acknowledged its epoch."""
+    """The leader's view of a follower that has acknowledged its epoch."""
 
     next: int
     match: int = 0
     round: int = 0
-    sent: deque[int] = msgspec.field(default_factory=deque)  # the last entry of each message on its way
-    is_probing: bool = True  # until it is known where the histories agree, one message at a time
-    is_waiting: bool = False  # for an answer to that one, a snapshot or entries from disk
+    sent: deque[int] = msgspec.field(default_factory=deque)  # last index of each unacknowledged message
+    is_probing: bool = True  # send one message at a time until the histories are known to match
+    is_waiting: bool = False  # waiting for a probe response, a snapshot transfer or entries from disk
 
 
 class Leader:
-    """From being elected to the end of its epoch.
+    """The state of a leader from its election to the end of its epoch.
 
-    `is_over`: look for a leader again. `successor`: who goes on without an election, as soon as there is one.
+    `is_over` means that a new election is needed. `successor`, once set, takes over without an election.
     """
 
     def __init__(
@@ -62,10 +62,10 @@ class Leader:
         agenda: Agenda[Mark],
         now_ns: int,
     ) -> None:
-        """`accepted`: the last epoch that we accepted ourselves."""
-        self.epoch = 0  # 0 until a majority has told its own
+        """Initialise the leader. `accepted` is the last epoch that this member accepted."""
+        self.epoch = 0  # 0 until a majority has reported its last accepted epoch
         self.is_over = False
-        self.lead_index = 0  # of the entry that begins the epoch; 0 before phase 2
+        self.lead_index = 0  # index of the epoch's first entry; 0 before phase 2
         self._node: Final = node
         self._log_state: Final = replicated_log
         self._settings: Final = settings
@@ -76,7 +76,7 @@ class Leader:
         self._heard_ns: dict[NodeId, int] = {}
         self._round = 0
         self._reads: Final = Reads(settings.reads_max)
-        self._is_full = False  # the numbers of this epoch are used up
+        self._is_full = False  # the epoch's entry counter is exhausted
         self._transfer = NOBODY
         self._transfer_until_ns = 0
         self.beat_ns = now_ns
@@ -85,9 +85,9 @@ class Leader:
     # Phase 1: discovery
 
     def informed(self, sender: NodeId, info: FollowerInfo, now_ns: int) -> bool:
-        """A member would follow.
+        """Handle a `FollowerInfo` from a member that wants to follow.
 
-        True where the epoch is known with it: it must be durable before it is told.
+        Return True if this determines the new epoch, which the caller must persist before it is announced.
         """
         if sender not in quorum.everybody(self._log_state.members):
             return False
@@ -102,7 +102,7 @@ class Leader:
         return self.look_informed()
 
     def look_informed(self) -> bool:
-        """Whether a majority has told its epochs."""
+        """Choose and announce the new epoch if a majority has reported its epochs. Return whether it has."""
         if not quorum.is_quorum(self._log_state.members, self._infos.keys()):
             return False
         self.epoch = max(self._infos.values()) + 1
@@ -111,12 +111,12 @@ class Leader:
         return True
 
     def acknowledged(self, sender: NodeId, ack: AckEpoch, now_ns: int) -> None:
-        """A member accepts no lower epoch any more, and says where its history ends."""
+        """Handle an `AckEpoch`: the member will accept no lower epoch, and reports where its history ends."""
         self._heard_ns[sender] = now_ns
         view = self._log_state.view
         is_voter = sender in quorum.all_voters(self._log_state.members)
         if is_voter and self._knows_more(ack):
-            self.is_over = True  # it should lead
+            self.is_over = True  # the sender has a newer history and should lead
             return
         index, _ = view.agrees_below(ack.last_index, ack.last_term)
         self._followers[sender] = _Follower(index + 1)
@@ -124,20 +124,25 @@ class Leader:
             self._acks.add(sender)
             self._look_acknowledged()
         elif not self.lead_index:
-            self.is_over = True  # somebody else used this number; the next one is free
+            self.is_over = True  # another leader used this epoch number; retry with the next one
 
     def _knows_more(self, ack: AckEpoch) -> bool:
-        """First by the last epoch whose beginning a history has ("currentEpoch"), then by length."""
+        """Return whether the sender's history is newer: by the last epoch it started ("currentEpoch"), then
+        by length.
+        """
         view = self._log_state.view
         return (ack.last_term, ack.last_index) > (view.last_term, view.last)
 
     def durable_epoch(self) -> None:
-        """Our own acceptance of the epoch counts from here on."""
+        """Count this member's own acceptance of the epoch, now that it is durable."""
         self._acks.add(self._node)
         self._look_acknowledged()
 
     def _look_acknowledged(self) -> None:
-        """Phase 2 begins: our history is that of the epoch, and its first entry says so."""
+        """Start phase 2 once a majority has acknowledged the epoch.
+
+        The leader's history becomes that of the epoch, which its first entry marks.
+        """
         if not self.lead_index and quorum.is_quorum(self._log_state.members, self._acks):
             self.lead_index = self._log_state.view.last + 1
             self._append(Kind.NOTHING, b"")
@@ -146,48 +151,53 @@ class Leader:
 
     @property
     def is_established(self) -> bool:
-        """Whether a majority has the whole history: only then is anything new taken."""
+        """Whether a majority has the complete history. Proposals are accepted only after that."""
         return 0 < self.lead_index <= self._log_state.committed
 
     def take(self, kind: Kind, data: bytes) -> str:
-        """One more; why not, where it is not taken."""
+        """Append an entry. Return the rejection reason, or an empty string."""
         replicated_log, settings = self._log_state, self._settings
         if not self.is_established:
-            return "this member does not lead yet"
+            return "this member is not the leader yet"
         if self._transfer:
-            return f"member {self._transfer} is taking over"
+            return f"leadership is being transferred to member {self._transfer}"
         if replicated_log.view.bytes > settings.undecided_bytes:
             replicated_log.view.trim(replicated_log.applied, settings.memory_bytes)
             if replicated_log.view.bytes > settings.undecided_bytes:
                 undecided = replicated_log.view.bytes
-                return f"{undecided} bytes are undecided already, at most {settings.undecided_bytes}"
+                return f"{undecided} bytes are already undecided, the limit is {settings.undecided_bytes}"
         if self._is_used_up():
             self._is_full = True
-            return "the numbers of this epoch are used up: a new one begins"
+            return "the epoch's counter is exhausted: starting a new epoch"
         self._append(kind, data)
         return ""
 
     def _is_used_up(self) -> bool:
-        """Whether the epoch has one number left: for the end of a change of members."""
+        """Return whether the epoch has only one entry number left, which is reserved for finishing a
+        membership change.
+        """
         return self._log_state.view.last - self.lead_index >= self._settings.counter_max - 1
 
     def _append(self, kind: Kind, data: bytes) -> None:
         self._log_state.append((Record(kind, self._log_state.view.last + 1, self.epoch, data),))
 
-    def change(self, wanted: Members) -> str:
-        """Begin a change of members; why not, where that is so."""
+    def change(self, target: Members) -> str:
+        """Start a membership change. Return the rejection reason, or an empty string."""
         replicated_log = self._log_state
         now = replicated_log.members
-        if wanted.witnesses:
-            return "found witnesses, which this algorithm has not"
-        if problem := quorum.problem_of(wanted):
+        if target.witnesses:
+            return "this algorithm does not support witnesses"
+        if problem := quorum.problem_of(target):
             return problem
         if now.outgoing or replicated_log.membership.changed_at > replicated_log.committed:
-            return "another change is under way"
-        return self.take(Kind.MEMBERS, encode_members(quorum.transition(wanted, now)))
+            return "another membership change is in progress"
+        return self.take(Kind.MEMBERS, encode_members(quorum.transition(target, now)))
 
     def decide(self) -> None:
-        """What a majority has is decided, the whole history with the first entry of the epoch."""
+        """Commit the entries that a majority has.
+
+        The earlier history commits with the epoch's first entry.
+        """
         if not self.lead_index:
             return
         replicated_log = self._log_state
@@ -205,7 +215,7 @@ class Leader:
         return 0 if follower is None else follower.match
 
     def answered(self, sender: NodeId, ack: Ack, now_ns: int) -> None:
-        """A follower has so much."""
+        """Update a follower's progress from its acknowledgement."""
         self._heard_ns[sender] = now_ns
         follower = self._followers.get(sender)
         if follower is None:
@@ -224,7 +234,7 @@ class Leader:
             follower.next, follower.is_probing, follower.is_waiting = follower.match + 1, False, False
 
     def replicate(self) -> None:
-        """History and proposals, in order, to everybody who acknowledged the epoch."""
+        """Send the history and new proposals, in order, to every follower that acknowledged the epoch."""
         if not self.lead_index:
             return
         view = self._log_state.view
@@ -253,7 +263,7 @@ class Leader:
         return True
 
     def _wait_aside(self, follower: _Follower) -> None:
-        """For a snapshot or entries from disk, which end by themselves."""
+        """Pause replication to `follower` until a snapshot transfer or a load from disk completes."""
         follower.is_waiting, follower.is_probing = True, False
 
     def _send(
@@ -269,11 +279,11 @@ class Leader:
             follower.next = previous + len(entries) + 1
 
     def loaded(self, load: Load, entries: tuple[Record, ...]) -> None:
-        """Entries for a follower came back from the log."""
+        """Send a follower the entries that were loaded from disk for it."""
         follower = self._followers.get(load.reader)
         if follower is None:
             return
-        if not entries:  # spoiled on disk, or deleted meanwhile
+        if not entries:  # corrupt on disk, or deleted in the meantime
             self._agenda.events.append(WantsSnapshot(load.reader, follower.match))
             return
         follower.is_waiting, follower.is_probing = False, True
@@ -282,19 +292,19 @@ class Leader:
         if (
             load.first == follower.next
             and term is not None
-            and all(term_of(one.index) == one.term for one in entries)
+            and all(term_of(entry.index) == entry.term for entry in entries)
         ):
             self._send(load.reader, follower, entries, term)
 
-    def snapshot_sent(self, node: NodeId, *, is_taken: bool) -> None:  # noqa: ARG002 - found out again either way
-        """Find out where it is now."""
+    def snapshot_sent(self, node: NodeId, *, is_taken: bool) -> None:  # noqa: ARG002 - probed either way
+        """Probe the follower's position after a snapshot transfer has ended."""
         follower = self._followers.get(node)
         if follower is not None and follower.is_waiting and not follower.is_probing:
             follower.is_waiting, follower.is_probing = False, True
             follower.next = max(follower.next, self._log_state.view.base + 1)
 
     def unreachable(self, node: NodeId) -> None:
-        """What was on its way may be lost."""
+        """Probe `node` again, because messages in flight may be lost."""
         follower = self._followers.get(node)
         if follower is not None and not follower.is_waiting:
             follower.is_probing = True
@@ -304,29 +314,29 @@ class Leader:
     # Time
 
     def tick(self, now_ns: int) -> None:
-        """Heartbeats, and the end where no majority is heard."""
+        """Send heartbeats when due, and end the epoch if no majority has responded."""
         if self._transfer and now_ns >= self._transfer_until_ns:
             self._transfer = NOBODY
         if now_ns >= self._quorum_ns:
             self._quorum_ns = now_ns + self._settings.election_ns
             since_ns = now_ns - self._settings.election_ns
-            heard = {node for node, heard_ns in self._heard_ns.items() if heard_ns >= since_ns}
-            if not quorum.is_quorum(self._log_state.members, heard | {self._node}):
+            responsive = {node for node, contact_ns in self._heard_ns.items() if contact_ns >= since_ns}
+            if not quorum.is_quorum(self._log_state.members, responsive | {self._node}):
                 self.is_over = True
                 return
         if now_ns >= self.beat_ns:
             self.beat(now_ns)
 
     def deadline_ns(self) -> int:
-        """Of the next heartbeat, or look at who is there."""
+        """Return the time of the next heartbeat or quorum check."""
         return min(self.beat_ns, self._quorum_ns)
 
     def beat(self, now_ns: int) -> None:
-        """A heartbeat to every follower, which shows too whether something was lost."""
+        """Send a heartbeat to every follower. The responses also reveal lost messages."""
         every_ns = self._settings.heartbeat_ns
         self.beat_ns = (now_ns // every_ns + 1) * every_ns
         if not self.lead_index:
-            return  # followers offer themselves until they hear an epoch, and are answered
+            return  # followers resend `FollowerInfo` until they receive an epoch
         self._round += 1
         for node in self._followers.keys() - quorum.everybody(self._log_state.members):
             del self._followers[node]
@@ -346,22 +356,25 @@ class Leader:
     # Reads
 
     def read(self, id_: int, by: NodeId) -> bool:
-        """Answered once a majority has confirmed this epoch. False: too many wait."""
+        """Queue a read until a majority has confirmed this epoch.
+
+        Return False if too many reads are pending.
+        """
         return self._reads.take(id_, by)
 
     def ask_rounds(self, now_ns: int) -> None:
-        """One heartbeat for all reads that came since the last one."""
+        """Send one heartbeat round for all reads that arrived since the last round."""
         if self.is_established and self._reads.begin(self._round + 1, self._log_state.committed):
             self.beat(now_ns)
 
     def count_rounds(self) -> None:
-        """Reads whose heartbeat a majority has answered."""
+        """Complete the reads whose heartbeat round a majority has acknowledged."""
         confirmed = quorum.reached(self._log_state.members, self._round_of)
-        for asked in self._reads.confirmed(confirmed):
-            if asked.by == self._node:
-                self._agenda.reads.append(Read(asked.id, asked.index))
+        for request in self._reads.confirmed(confirmed):
+            if request.by == self._node:
+                self._agenda.reads.append(Read(request.id, request.index))
             else:
-                self._agenda.say(asked.by, ReadAt(self.epoch, asked.id, asked.index))
+                self._agenda.say(request.by, ReadAt(self.epoch, request.id, request.index))
 
     def _round_of(self, node: NodeId) -> int:
         if node == self._node:
@@ -370,28 +383,31 @@ class Leader:
         return 0 if follower is None else follower.round
 
     def unanswered(self) -> list[int]:
-        """Reads asked here that will get no answer from this leader."""
+        """Return the IDs of the local reads that this leader has not served."""
         return self._reads.of(self._node)
 
     # The end of an epoch
 
     def transfer(self, change: Transfer, now_ns: int) -> str:
-        """Let another member take over; why not, where that is so."""
+        """Start transferring leadership to another member.
+
+        Return the rejection reason, or an empty string.
+        """
         if change.to == self._node:
-            return f"member {change.to} leads already"
+            return f"member {change.to} is already the leader"
         if change.to not in self._log_state.members.voters:
-            return f"member {change.to} cannot lead: it is no voter"
+            return f"member {change.to} cannot lead: it is not a voter"
         if not self.is_established:
-            return "this member does not lead yet"
+            return "this member is not the leader yet"
         self._transfer = change.to
         self._transfer_until_ns = now_ns + self._settings.election_ns
         return ""
 
     @property
     def successor(self) -> NodeId:
-        """Who leads the next epoch; NOBODY while this one goes on.
+        """The member that should lead the next epoch, or `NOBODY` while this epoch continues.
 
-        Whoever it is, discovery finds out whether he may: he only gets there sooner than by an election.
+        Naming a successor only skips the election. Discovery still checks whether it may lead.
         """
         replicated_log = self._log_state
         if self._is_full:
@@ -404,6 +420,6 @@ class Leader:
         return max(replicated_log.members.voters, key=self._match_of)
 
     def hand_over(self, to: NodeId) -> None:
-        """Tell it to everybody who follows."""
+        """Notify all followers that `to` leads the next epoch."""
         for node in self._followers:
             self._agenda.say(node, HandOver(self.epoch, to))

@@ -1,6 +1,6 @@
-"""What Zab members say: to find a leader, to agree on an epoch, to become equal, and to broadcast.
+"""Zab messages for leader election, discovery, synchronisation and broadcast.
 
-Names in quotes are those of Junqueira, Reed and Serafini, "Zab: High-performance broadcast for primary-backup
+Names in quotes are from Junqueira, Reed and Serafini, "Zab: High-performance broadcast for primary-backup
 systems" (2011).
 """
 
@@ -15,7 +15,7 @@ from gateway.cluster.consensus.strategy import Record
 
 
 class Standing(enum.IntEnum):
-    """What a member is doing."""
+    """A member's role: looking for a leader, following or leading."""
 
     LOOKING = 0
     FOLLOWING = 1
@@ -23,15 +23,15 @@ class Standing(enum.IntEnum):
 
 
 class Vote(msgspec.Struct, frozen=True, array_like=True, order=True):
-    """Who should lead: the one with the newest history, then the highest number."""
+    """A vote for a leader. Votes are ordered by the candidate's newest history, then by its ID."""
 
-    epoch: int  # of his last entry
+    epoch: int  # epoch of the candidate's last entry
     index: int
     leader: int
 
 
 class Notification(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """A vote in a round of the election, or word of whom one follows already."""
+    """A vote in an election round, or a report of the sender's current leader."""
 
     round: int
     vote: Vote
@@ -45,16 +45,16 @@ class FollowerInfo(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class NewEpoch(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """The epoch that is to begin: "NEWEPOCH"."""
+    """The new epoch that the leader proposes: "NEWEPOCH"."""
 
     epoch: int
 
 
 class AckEpoch(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Nothing of a lower epoch will be accepted, and my history ends there: "ACK-E".
+    """A follower's promise to accept no lower epoch, with the end of its history: "ACK-E".
 
-    An epoch is acknowledged to one leader only. To another one that uses the same number, `is_promise` is
-    false: it may make this follower equal, and not count it.
+    An epoch is promised to one leader only. For another leader that uses the same number, `is_promise` is
+    false: that leader may synchronise the follower but must not count it.
     """
 
     epoch: int
@@ -64,16 +64,19 @@ class AckEpoch(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 
 class HandOver(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """The leader of this epoch ends it, and says who goes on: follow him, without an election."""
+    """Notice that the leader is ending its epoch, and that followers should follow `to`
+    without an election.
+    """
 
     epoch: int
     to: int
 
 
 class Propose(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """History for a follower that is to become equal, and proposals after that; without entries a heartbeat.
+    """History entries to synchronise a follower, then new proposals. Without entries it is a heartbeat.
 
-    The first entry of an epoch is its "NEWLEADER": whoever acknowledges it has the whole history before it.
+    The first entry of an epoch is its "NEWLEADER": a follower that acknowledges it has the complete earlier
+    history.
     """
 
     epoch: int
@@ -85,7 +88,10 @@ class Propose(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class Ack(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Durable up to `index`. `is_behind`: the message began later than that; `term` is that of `index`."""
+    """Acknowledgement that the entries up to `index` are durable.
+
+    `is_behind` means that the `Propose` started after `index`; `term` is then the term of `index`.
+    """
 
     epoch: int
     index: int
@@ -95,14 +101,14 @@ class Ack(msgspec.Struct, frozen=True, array_like=True, tag=6):
 
 
 class AskRead(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """A member asks the leader for an index to read at."""
+    """A member's request to the leader for a read index."""
 
     epoch: int
     id: int
 
 
 class ReadAt(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """Answer to `AskRead`; index 0: not now."""
+    """Response to `AskRead`. Index 0 means that the read cannot be served now."""
 
     epoch: int
     id: int

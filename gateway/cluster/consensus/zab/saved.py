@@ -1,4 +1,4 @@
-"""What a Zab member finds in its log when it starts."""
+"""Zab state recovered from a member's log at startup."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from gateway.cluster.consensus.strategy import NOBODY, Kind, Members, NodeId, Re
 
 
 class Accepted(msgspec.Struct, frozen=True, array_like=True):
-    """The data of a STATE record: whose epoch it was."""
+    """The data of a STATE record: the leader of the accepted epoch."""
 
     leader: NodeId = NOBODY
 
 
 class Saved:
-    """Feed it every record of the group, oldest first; then give it to `Zab`."""
+    """Recovered Zab state. Add every record of the group, oldest first, then pass it to `Zab`."""
 
     def __init__(self, members: Members, *, memory_bytes_max: int) -> None:
         self.accepted = 0
@@ -25,7 +25,7 @@ class Saved:
         self.log: Final = RecoveredLog(members, memory_bytes_max=memory_bytes_max)
 
     def add(self, record: Record) -> None:
-        """One more. Raises `InvariantError` for one that cannot follow."""
+        """Replay one record. Raise `InvariantError` if it cannot follow the previous ones."""
         if record.kind == Kind.STATE:
             self.accepted = record.term
             self.accepted_of = msgspec.msgpack.decode(record.data, type=Accepted).leader
@@ -33,5 +33,5 @@ class Saved:
             self.log.add(record)
 
     def settle(self, snapshot: Snapshot) -> None:
-        """The newest durable snapshot; see `RecoveredLog.settle`."""
+        """Apply the newest durable snapshot. See `RecoveredLog.settle`."""
         self.log.settle(snapshot)

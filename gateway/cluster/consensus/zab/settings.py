@@ -1,4 +1,4 @@
-"""How patient a Zab member is, and how much it carries at once."""
+"""Timeouts and size limits of a Zab member."""
 
 from __future__ import annotations
 
@@ -6,15 +6,19 @@ import msgspec
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
-    """Times in ns. Without word of its leader or followers for `election_ns`, a member looks for one."""
+    """Zab settings. Times are in nanoseconds.
+
+    A member starts an election after `election_ns` without contact from its leader or followers.
+    """
 
     heartbeat_ns: int = 100_000_000
     election_ns: int = 1_000_000_000
-    settle_ns: int = 200_000_000  # that a better vote may still come, once a majority agrees
-    counter_max: int = (1 << 32) - 1  # entries of one epoch; then a new one begins
-    message_bytes: int = 1 << 20  # entries of one message, about; a larger one goes alone
-    in_flight_max: int = 64  # messages with entries on their way to one member
-    memory_bytes: int = 32 << 20  # entries kept in memory for members that are a little behind
-    undecided_bytes: int = 64 << 20  # above it nothing is taken until some of it is decided
-    apply_bytes: int = 4 << 20  # entries handed out at once
-    reads_max: int = 10_000  # that wait for an answer
+    settle_ns: int = 200_000_000  # time to wait for a better vote once a majority agrees
+    counter_max: int = (1 << 32) - 1  # maximum number of entries per epoch; then a new epoch starts
+    # approximate size of the entries in one message; a larger entry is sent alone
+    message_bytes: int = 1 << 20
+    in_flight_max: int = 64  # maximum number of unacknowledged messages with entries per member
+    memory_bytes: int = 32 << 20  # size of the entries kept in memory for slightly lagging members
+    undecided_bytes: int = 64 << 20  # proposals are rejected while more than this is uncommitted
+    apply_bytes: int = 4 << 20  # maximum size of the entries handed out for applying at once
+    reads_max: int = 10_000  # maximum number of pending reads

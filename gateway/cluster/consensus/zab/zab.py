@@ -1,8 +1,8 @@
-"""Zab: one member of one group. Implements `Strategy`.
+"""Zab state machine for one member of one group. Implements `Strategy`.
 
-After Junqueira, Reed and Serafini, "Zab: High-performance broadcast for primary-backup systems" (2011),
-with ZooKeeper's election in front: whoever leads has the newest history of a majority, its epoch is new to
-that majority, and nothing is broadcast in it before a majority has the whole history.
+Follows Junqueira, Reed and Serafini, "Zab: High-performance broadcast for primary-backup systems" (2011),
+preceded by ZooKeeper's leader election. The leader has the newest history of a majority, its epoch is new to
+that majority, and nothing is broadcast in the epoch until a majority has the complete history.
 """
 
 from __future__ import annotations
@@ -53,46 +53,50 @@ from gateway.core.errors import LocalProtocolError
 
 
 class Zab:
-    """One member. See `Strategy` for the verbs."""
+    """One Zab member. See `Strategy` for the methods."""
 
     def __init__(self, id: NodeId, saved: Saved, settings: Settings, *, seed: int, now_ns: int) -> None:  # noqa: A002, ARG002
-        """`seed` is not needed: elections end by who knows most, not by who is first."""
+        """Initialise the member.
+
+        `seed` is unused: the newest history wins an election, so no random timeout is needed.
+        """
         self._id: Final = id
         self._settings: Final = settings
         self._agenda: Final = Agenda[Mark]()
         self._log_state: Final = ReplicatedLog(saved.log, self._agenda, apply_bytes=settings.apply_bytes)
-        self._accepted = saved.accepted  # the last epoch of which we took part, "f.p" of the paper
+        self._accepted = saved.accepted  # last accepted epoch, "f.p" in the paper
         self._accepted_of = saved.accepted_of
         self._followed = NOBODY
         self._leader: Leader | None = None
         self._election: Election | None = None
         self._round = 0
         self._heard_ns = now_ns
-        self._ask_ns = now_ns  # when to offer ourselves to the leader again
-        self._is_told = False  # whether the leader's epoch was established, as far as we heard
+        self._ask_ns = now_ns  # when to resend `FollowerInfo` to the leader
+        self._is_told = False  # whether the leader's epoch is known to be established
         self._errands: Final = PendingReads(settings.reads_max, settings.election_ns)
         self._look(now_ns)
 
-    # Looking for a leader
+    # Leader election
 
     def _look(self, now_ns: int) -> None:
-        """Phase 0."""
+        """Start a leader election (phase 0)."""
         self._leave()
         self._round += 1
         view, members = self._log_state.view, self._log_state.members
-        # One that is voted out, and alone has the entry that says so, is needed once more to have it decided.
+        # A removed member may hold the only copy of the entry that removes it, and must lead once more to
+        # commit it.
         before = self._log_state.membership.before(self._log_state.committed)
         is_voter = self._id in quorum.all_voters(members) | quorum.all_voters(before)
-        own = Vote(view.last_term, view.last, self._id) if is_voter else Vote(-1, 0, NOBODY)
+        own_vote = Vote(view.last_term, view.last, self._id) if is_voter else Vote(-1, 0, NOBODY)
         self._election = Election(
-            own, self._round, members, self._settings, self._agenda.say, now_ns, node=self._id
+            own_vote, self._round, members, self._settings, self._agenda.say, now_ns, node=self._id
         )
 
     def _leave(self) -> None:
-        """Follow or lead no more."""
+        """Stop following or leading."""
         if self._leader is not None:
             for id_ in self._leader.unanswered():
-                self._refuse(id_, "this member leads no more")
+                self._refuse(id_, "this member is no longer the leader")
             self._leader = None
         if self._followed != NOBODY:
             self._agenda.events.append(Led(NOBODY, self._accepted))
@@ -107,7 +111,7 @@ class Zab:
             self._join(election.elected, now_ns)
 
     def _join(self, leader: NodeId, now_ns: int) -> None:
-        """Phase 1 begins: whoever was said to lead finds out whether he may."""
+        """Start phase 1 with `leader`, in which discovery checks whether it may lead."""
         self._heard_ns = now_ns
         self._followed = leader
         if leader == self._id:
@@ -144,7 +148,7 @@ class Zab:
             self._election.take(sender, message, now_ns)
             self._look_elected(now_ns)
         elif message.standing is Standing.LOOKING:
-            if sender == self._followed and message.round > self._round:  # he leads no more
+            if sender == self._followed and message.round > self._round:  # the leader has stepped down
                 self._look(now_ns)
                 self._on_notification(sender, message, now_ns)
             else:
@@ -160,7 +164,7 @@ class Zab:
     def _on_info(self, sender: NodeId, message: FollowerInfo, now_ns: int) -> None:
         if self._leader is None:
             return
-        self._tell_standing(sender)  # an epoch may take its time: it must be durable first
+        self._tell_standing(sender)  # keep the follower waiting while the epoch is made durable
         if self._leader.informed(sender, message, now_ns):
             self._accept_epoch(self._leader.epoch, self._id)
 
@@ -169,7 +173,7 @@ class Zab:
         self._agenda.records.append(self._state())
 
     def _on_new_epoch(self, sender: NodeId, message: NewEpoch, now_ns: int) -> None:
-        """Phase 1: an epoch is accepted once, of one leader."""
+        """Handle a `NewEpoch` (phase 1). Each epoch is accepted once, from one leader."""
         if sender != self._followed:
             return
         self._heard_ns = now_ns
@@ -192,15 +196,16 @@ class Zab:
             self._join(message.to, now_ns)
 
     def _on_propose(self, sender: NodeId, message: Propose, now_ns: int) -> None:
-        """Phases 2 and 3: in order, each behind the one before."""
+        """Append proposed entries (phases 2 and 3), provided that they directly follow the local history."""
         if sender != self._followed or message.epoch != self._accepted:
             return
-        if self._accepted_of != sender:  # a majority acknowledged the epoch to him: nobody else can use it
+        # a majority acknowledged the epoch to the sender, so no other leader can use it
+        if self._accepted_of != sender:
             self._accept_epoch(message.epoch, sender)
         replicated_log = self._log_state
         self._heard_ns = now_ns
         previous, entries = message.previous_index, message.entries
-        if previous < replicated_log.committed:  # decided, so equal: begin behind it
+        if previous < replicated_log.committed:  # committed entries are identical, so skip them
             entries = entries[replicated_log.committed - previous :]
             previous = replicated_log.committed
         elif replicated_log.view.term_of(previous) != message.previous_term:
@@ -215,7 +220,7 @@ class Zab:
             self._agenda.events.append(Led(sender, message.epoch))
         if message.entries:
             self._agenda.promise(sender, Ack(message.epoch, verified, message.round))
-        else:  # says no more than what is durable already, and so does not wait for the disk
+        else:  # acknowledges only what is already durable, so it need not wait for the disk
             self._agenda.say(sender, Ack(message.epoch, min(verified, replicated_log.durable), message.round))
 
     def _on_ack(self, sender: NodeId, message: Ack, now_ns: int) -> None:
@@ -223,7 +228,7 @@ class Zab:
             self._leader.answered(sender, message, now_ns)
             self._leader.count_rounds()
 
-    def _on_ask_read(self, sender: NodeId, message: AskRead, now_ns: int) -> None:  # noqa: ARG002 - one shape for all
+    def _on_ask_read(self, sender: NodeId, message: AskRead, now_ns: int) -> None:  # noqa: ARG002 - handler
         if self._leader is None or not self._leader.read(message.id, sender):
             self._agenda.say(sender, ReadAt(self._accepted, message.id, 0))
 
@@ -233,7 +238,7 @@ class Zab:
         if message.index:
             self._agenda.reads.append(Read(message.id, message.index))
         else:
-            self._refuse(message.id, "the leader cannot answer now")
+            self._refuse(message.id, "the leader cannot serve the read now")
 
     # Time
 
@@ -259,25 +264,25 @@ class Zab:
         elif not self._is_told and now_ns >= self._ask_ns:
             self._offer(now_ns)
 
-    # What is asked of us
+    # Requests
 
-    def _refuse(self, id: int, reason: str) -> None:  # noqa: A002 - the field's word
+    def _refuse(self, id: int, reason: str) -> None:  # noqa: A002 - the field name
         self._agenda.events.append(Refused(id, reason, self._followed if self._is_led() else NOBODY))
 
     def _is_led(self) -> bool:
         return self._is_told or (self._leader is not None and self._leader.is_established)
 
-    def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002, ARG002 - the protocol's
+    def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002, ARG002 - Strategy signature
         """As `Strategy.propose`."""
         reason = (
-            "this member does not lead" if self._leader is None else self._leader.take(Kind.COMMAND, data)
+            "this member is not the leader" if self._leader is None else self._leader.take(Kind.COMMAND, data)
         )
         if reason:
             self._refuse(id, reason)
 
     def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.read_index`."""
-        too_many = f"{self._settings.reads_max} reads wait already"
+        too_many = f"{self._settings.reads_max} reads are already pending"
         self._give_up(now_ns)
         if self._leader is not None:
             if not self._leader.read(id, self._id):
@@ -291,12 +296,12 @@ class Zab:
 
     def _give_up(self, now_ns: int) -> None:
         for id_ in self._errands.late(now_ns):
-            self._refuse(id_, "the leader did not answer")
+            self._refuse(id_, "the leader did not respond")
 
     def reconfigure(self, change: Members | Transfer, id: int, now_ns: int) -> None:  # noqa: A002
         """As `Strategy.reconfigure`."""
         if self._leader is None:
-            reason = "this member does not lead"
+            reason = "this member is not the leader"
         elif isinstance(change, Transfer):
             reason = self._leader.transfer(change, now_ns)
         else:
@@ -304,7 +309,7 @@ class Zab:
         if reason:
             self._refuse(id, reason)
 
-    # What was done
+    # Completion callbacks
 
     def persisted(self, ready_id: int) -> None:
         """As `Strategy.persisted`."""
@@ -324,7 +329,10 @@ class Zab:
         self._log_state.view.compact(min(upto, self._log_state.applied))
 
     def snapshot_received(self, sender: NodeId, snapshot: Snapshot, term: int, now_ns: int) -> None:
-        """As `Strategy.snapshot_received`: phase 2 for a follower that lacks what is no longer in the log."""
+        """As `Strategy.snapshot_received`.
+
+        This is phase 2 for a follower that has fallen behind the leader's log.
+        """
         if sender != self._followed or term != self._accepted:
             return
         replicated_log = self._log_state
@@ -354,7 +362,7 @@ class Zab:
         """As `Strategy.snapshot_at`."""
         term = self._log_state.view.term_of(index)
         if term is None or index > self._log_state.applied:
-            raise LocalProtocolError(f"zab: no snapshot can be made of entry {index}")
+            raise LocalProtocolError(f"zab: cannot snapshot entry {index}")
         return Snapshot(index, term, self._log_state.membership.at(index))
 
     def snapshot_sent(self, peer: NodeId, *, is_taken: bool) -> None:
@@ -367,25 +375,25 @@ class Zab:
         if self._leader is not None:
             self._leader.unreachable(peer)
 
-    # What to do
+    # Output
 
     def ready(self, now_ns: int) -> Ready | None:
         """As `Strategy.ready`."""
-        lead = self._leader
-        if lead is not None:
-            was_established = lead.is_established
-            lead.decide()
-            if lead.is_established and not was_established:
-                self._agenda.events.append(Led(self._id, lead.epoch))
-            if lead.is_over:
+        leader = self._leader
+        if leader is not None:
+            was_established = leader.is_established
+            leader.decide()
+            if leader.is_established and not was_established:
+                self._agenda.events.append(Led(self._id, leader.epoch))
+            if leader.is_over:
                 self._look(now_ns)
-            elif successor := lead.successor:
-                lead.hand_over(successor)
+            elif successor := leader.successor:
+                leader.hand_over(successor)
                 self._leave()
                 self._join(successor, now_ns)
             else:
-                lead.ask_rounds(now_ns)
-                lead.replicate()
+                leader.ask_rounds(now_ns)
+                leader.replicate()
         committed = self._log_state.take_committed()
         if self._agenda.is_empty() and not committed:
             return None
@@ -393,10 +401,10 @@ class Zab:
 
     def audit(self) -> Audit:
         """As `Strategy.audit`."""
-        replicated_log, lead = self._log_state, self._leader
+        replicated_log, leader = self._log_state, self._leader
         role = "looking" if self._election is not None else "follower"
-        if lead is not None:
-            role = "leader" if lead.is_established else "candidate"
+        if leader is not None:
+            role = "leader" if leader.is_established else "candidate"
         return Audit(
             id=self._id,
             role=role,

@@ -1,4 +1,4 @@
-"""Writes of several sites that are not decided here, as people see them."""
+"""API models for multi-site writes, leading sites, set-aside writes and draining."""
 
 from __future__ import annotations
 
@@ -8,51 +8,53 @@ import msgspec
 
 
 class PromiseView(msgspec.Struct, frozen=True, kw_only=True):
-    """A write that this site has promised, and whose decision it does not know."""
+    """A multi-site write that this site has promised to apply, and whose outcome it does not know yet."""
 
     name: str
-    coordinator: str  # the site that decides
-    keys: tuple[str, ...]  # locked until then
+    coordinator: str  # the site that decides the outcome
+    keys: tuple[str, ...]  # locked until the outcome is known
     since_ms: int
 
 
 class ConflictView(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody settled a write otherwise than its coordinator decided: these keys differ between sites."""
+    """A write that an operator resolved differently from its coordinator, so that its keys differ between
+    sites.
+    """
 
     name: str
     coordinator: str
     keys: tuple[str, ...]
-    was_written: bool  # at this site
+    was_written: bool  # whether it was applied at this site
     by: str
 
 
 class PromisesView(msgspec.Struct, frozen=True, kw_only=True):
-    """All there are."""
+    """All undecided multi-site writes and conflicts at this site."""
 
     promises: tuple[PromiseView, ...] = ()
     conflicts: tuple[ConflictView, ...] = ()
 
 
 class Settlement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What somebody decides."""
+    """An operator's decision to apply or drop an undecided write."""
 
     name: str
     do: Literal["write", "drop"]
 
 
 class LeadView(msgspec.Struct, frozen=True, kw_only=True):
-    """Who writes the keys of a rule."""
+    """The leading site of a rule, which writes its keys."""
 
     match: str
     site: str
-    epoch: int  # so many sites led one after the other, and one
-    is_own: bool  # this site writes them now
+    epoch: int  # starts at 1 and increases with each change of the leading site
+    is_own: bool  # this site currently writes the keys
     is_automatic: bool
-    silent_s: float = 0.0  # since the last word of the site that leads
-    is_whole: bool = True  # this site had everything then
-    missing: int | None = 0  # keys that the copy lacked then; None until the sites are compared
+    silent_s: float = 0.0  # time since the last contact with the leading site
+    is_whole: bool = True  # the copy was complete at that contact
+    missing: int | None = 0  # keys that the copy lacked at that contact; None until the sites are compared
     age_s: float = 0.0  # seconds of changes that the copy may lack; a lower bound if `missing` is None
-    is_paused: bool = False  # the leading site runs an older release, or has another rule
+    is_paused: bool = False  # the leading site runs an older release, or has a different rule
     awaited: tuple[str, ...] = ()  # this site leads, but needs the keys of these sites before it writes
 
 
@@ -61,24 +63,24 @@ class SetAsideView(msgspec.Struct, frozen=True, kw_only=True):
 
     key: str
     kind: Literal["value", "object", "deletion"]
-    value: str  # its beginning
+    value: str  # the start of the value
     size: int  # bytes
     labels: dict[str, str | int | float | bool]
-    site: str  # that wrote it; empty if the previous release copied it here
+    site: str  # the site that wrote it; empty if the previous release copied it here
     since_ms: int  # when it was set aside; 0 if unknown
 
 
 class LeadsView(msgspec.Struct, frozen=True, kw_only=True):
-    """All rules with `lead`, and keys whose last values only a site had that led before."""
+    """All rules with `lead`, and the keys whose latest values only a former leading site had."""
 
     leads: tuple[LeadView, ...] = ()
     beside: dict[str, str] = {}
-    set_aside: tuple[SetAsideView, ...] = ()  # the same in detail, with deletions
-    set_aside_count: int = 0  # including those that do not fit the answer
+    set_aside: tuple[SetAsideView, ...] = ()  # the same keys in detail, including deletions
+    set_aside_count: int = 0  # including those that do not fit in the response
 
 
 class SetAsideChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What to do with the set-aside writes of one key, or of all keys."""
+    """A request to recover or dismiss the set-aside writes of one key, or of all keys."""
 
     do: Literal["recover", "dismiss"]
     key: str = ""
@@ -86,7 +88,9 @@ class SetAsideChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
 
 class SetAsideOutcome(msgspec.Struct, frozen=True, kw_only=True):
-    """How many keys were recovered or dismissed, and how many failed or were not reached in time."""
+    """The number of keys that were recovered or dismissed, and of those that failed or were not processed in
+    time.
+    """
 
     done: int
     left: int
@@ -94,7 +98,10 @@ class SetAsideOutcome(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LeadChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What somebody wants. `is_confirmed`: he knows that the site that led does not any more."""
+    """A request to take over or give back the leadership of a rule.
+
+    `is_confirmed` means that the operator knows that the former leading site has stopped leading.
+    """
 
     match: str
     do: Literal["take-over", "give-back"]
@@ -102,13 +109,15 @@ class LeadChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class DrainChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Whether programs are to leave this gateway."""
+    """A request to start or stop draining this gateway."""
 
     is_drained: bool
 
 
 class DrainView(msgspec.Struct, frozen=True, kw_only=True):
-    """Whether programs leave this gateway, whether some are still here, and where the others are."""
+    """Whether this gateway is drained, whether it still serves applications, and the addresses of the other
+    gateways.
+    """
 
     is_drained: bool
     is_serving: bool

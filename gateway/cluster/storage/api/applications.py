@@ -1,4 +1,4 @@
-"""Applications that use the site's store, for administrators. The storage service keeps them and answers."""
+"""Admin routes for the applications that use the site's store. The storage service handles the requests."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 53)]
 
 
 class ApplicationView(msgspec.Struct, frozen=True, kw_only=True):
-    """One application. What it uses is counted by this gateway since the storage service started."""
+    """An application, with its usage as counted by this gateway since the storage service started."""
 
     id: str
     may: tuple[str, ...]
@@ -30,18 +30,18 @@ class ApplicationView(msgspec.Struct, frozen=True, kw_only=True):
     state: str  # active, revoked, ended
     made_ms: int
     made_by: str
-    stored_bytes: int  # in values and objects that it wrote
-    quota_used_bytes: int = 0  # also in keys and labels: what counts against `stored_bytes_max`
+    stored_bytes: int  # bytes in the values and objects that it wrote
+    quota_used_bytes: int = 0  # including keys and labels; this counts against `stored_bytes_max`
     keys: int
-    is_counted: bool = True  # False until the first count after a start: its usage is unknown
+    is_counted: bool = True  # False after a start, while the usage has not been counted yet
     calls: int
     denied: int
-    used_ms: int | None  # last call
-    secret: str | msgspec.UnsetType = msgspec.UNSET  # only where it was made just now
+    used_ms: int | None  # time of the last call
+    secret: str | msgspec.UnsetType = msgspec.UNSET  # only present when it has just been generated
 
 
 class NewApplication(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A limit of 0 is none."""
+    """The settings of a new application. A limit of 0 means no limit."""
 
     id: str
     may: tuple[str, ...] = ()  # such as "read,write recipes/*"
@@ -53,7 +53,7 @@ class NewApplication(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
 
 class ApplicationChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What is to be another."""
+    """Changes to an application. Omitted fields keep their values."""
 
     may: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     stored_bytes_max: Count | msgspec.UnsetType = msgspec.UNSET
@@ -64,7 +64,10 @@ class ApplicationChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
 
 
 class NewSecret(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """For how long the old one holds too; 0: it ends at once, and the tokens with it."""
+    """Options for rotating a secret.
+
+    `keep_old_s` is how long the old secret stays valid; 0 revokes it and its tokens immediately.
+    """
 
     openapi_name: ClassVar[str] = "gateway.management.applications.NewSecret"
 
@@ -72,7 +75,7 @@ class NewSecret(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 def said_of(fields: Mapping[str, object]) -> str:
-    """A change as the audit has it."""
+    """Format changed fields for the audit log."""
     return " ".join(
         f"{field}={'; '.join(value) if isinstance(value, tuple) else value}"
         for field, value in fields.items()
@@ -80,26 +83,29 @@ def said_of(fields: Mapping[str, object]) -> str:
 
 
 AskStorage: TypeAlias = Callable[[str, str, bytes, str], Awaitable[Answer]]
-"""Method, path, body and who asks → what the storage service of this gateway answers. Never raises."""
+"""A function that sends (method, path, body, caller) to the local storage service and returns the response.
+
+Never raises.
+"""
 
 
 class ApplicationRoutes:
-    """`/applications`."""
+    """The `/applications` routes."""
 
-    def __init__(self, ask: AskStorage, log: AccessLog) -> None:
-        self._ask: Final = ask
+    def __init__(self, forward: AskStorage, log: AccessLog) -> None:
+        self._ask: Final = forward
         self._log: Final = log
 
     def routes(self) -> tuple[Route, ...]:
-        """Handed on, once they are in the audit."""
-        one = PATH + "/{id}"
+        """Return the routes. Changes are written to the audit log before they are forwarded."""
+        item_path = PATH + "/{id}"
         return (
             Route(
                 method="GET",
                 path=PATH,
                 role=Role.ADMINISTRATOR,
                 handle=self._list,
-                summary="Applications, without their secrets.",
+                summary="List the applications, without their secrets.",
                 gives=tuple[ApplicationView, ...],
             ),
             Route(
@@ -107,39 +113,39 @@ class ApplicationRoutes:
                 path=PATH,
                 role=Role.ADMINISTRATOR,
                 handle=self._add,
-                summary="Add an application. Its secret is shown this once.",
+                summary="Add an application. Its secret is shown only once.",
                 body=NewApplication,
                 gives=ApplicationView,
             ),
             Route(
                 method="PATCH",
-                path=one,
+                path=item_path,
                 role=Role.ADMINISTRATOR,
                 handle=self._change,
-                summary="Change what an application may do, until when, or its limits.",
+                summary="Change an application's permissions, expiry or limits.",
                 body=ApplicationChange,
                 gives=ApplicationView,
             ),
             Route(
                 method="POST",
-                path=f"{one}/secret",
+                path=f"{item_path}/secret",
                 role=Role.ADMINISTRATOR,
                 handle=self._rotate,
-                summary="Make a new secret, also for one that was revoked. It is shown this once.",
+                summary="Generate a new secret, even for a revoked application. It is shown only once.",
                 body=NewSecret,
                 gives=ApplicationView,
             ),
             Route(
                 method="DELETE",
-                path=f"{one}/secret",
+                path=f"{item_path}/secret",
                 role=Role.ADMINISTRATOR,
                 handle=self._revoke,
-                summary="End an application's secrets and tokens. It stays in the list.",
+                summary="Revoke an application's secrets and tokens. The application stays in the list.",
                 gives=ApplicationView,
             ),
             Route(
                 method="DELETE",
-                path=one,
+                path=item_path,
                 role=Role.ADMINISTRATOR,
                 handle=self._remove,
                 summary="Remove an application.",
@@ -156,8 +162,8 @@ class ApplicationRoutes:
     async def _change(self, request: Request) -> Answer:
         change, name = request.json(ApplicationChange), request.variables["id"]
         fields = msgspec.structs.asdict(change).items()
-        said = said_of({field: value for field, value in fields if value is not msgspec.UNSET})
-        return await self._pass_on(request, "change-application", f"{name}: {said}")
+        description = said_of({field: value for field, value in fields if value is not msgspec.UNSET})
+        return await self._pass_on(request, "change-application", f"{name}: {description}")
 
     async def _rotate(self, request: Request) -> Answer:
         request.json(NewSecret)
@@ -169,13 +175,13 @@ class ApplicationRoutes:
     async def _remove(self, request: Request) -> Answer:
         return await self._pass_on(request, "remove-application", request.variables["id"])
 
-    async def _pass_on(self, request: Request, did: str, whom: str) -> Answer:
+    async def _pass_on(self, request: Request, action: str, target: str) -> Answer:
         caller = request.caller
-        await self._log.change(caller, did, whom)
+        await self._log.change(caller, action, target)
         path = "/".join(["", *(quote(part, safe="") for part in request.path.strip("/").split("/"))])
-        answer = await self._ask(request.method, path, request.body, caller.issuer)
-        if answer.code >= 400:
+        response = await self._ask(request.method, path, request.body, caller.issuer)
+        if response.code >= 400:
             await self._log.note(
-                caller.issuer, caller.peer, did, whom=whom, why_not=f"refused: {answer.code}"
+                caller.issuer, caller.peer, action, whom=target, why_not=f"refused: {response.code}"
             )
-        return answer
+        return response

@@ -1,4 +1,4 @@
-"""Keys that several sites changed without knowing of each other, as people see them and decide."""
+"""API models for viewing and resolving conflicts: keys that several sites changed concurrently."""
 
 from __future__ import annotations
 
@@ -6,16 +6,18 @@ import msgspec
 
 
 class Choice(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What one site has."""
+    """One site's version of a conflicting key."""
 
     site: str
     changed_ms: int
-    value: str | None = None  # how it begins; None where that is not known here
+    value: str | None = None  # the start of the value; None if it is not known here
     is_removed: bool = False
 
 
 class StuckChange(msgspec.Struct, frozen=True):
-    """A change that does not reach `site`, or with `is_incoming` one from `site` that cannot be applied."""
+    """A change that cannot be delivered to `site` or, with `is_incoming`, one from `site` that cannot be
+    applied.
+    """
 
     site: str
     since_ms: int
@@ -24,7 +26,7 @@ class StuckChange(msgspec.Struct, frozen=True):
 
 
 class FieldConflict(msgspec.Struct, frozen=True):
-    """A field of a JSON value that several sites changed. The latest change has won."""
+    """A field of a JSON value that several sites changed. The latest change wins."""
 
     field: str  # a JSON Pointer
     winner: Choice
@@ -32,17 +34,17 @@ class FieldConflict(msgspec.Struct, frozen=True):
 
 
 class Conflict(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A key, and what each site has in its place."""
+    """A conflicting key and each site's version of it."""
 
     key: str
-    shown: str  # the site whose value this one has
+    shown: str  # the site whose value is currently stored here
     choices: tuple[Choice, ...]
     stuck: tuple[StuckChange, ...] = ()
     fields: tuple[FieldConflict, ...] = ()
 
 
 class Decision(msgspec.Struct, frozen=True):
-    """What this site has of the key counts for all."""
+    """The resolution of a conflict: the version of `key` at `site` applies to all sites."""
 
     key: str
     site: str

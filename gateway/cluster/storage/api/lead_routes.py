@@ -1,4 +1,4 @@
-"""Which site leads which keys, and the writes that a former leader set aside."""
+"""Routes that show which site leads which keys, and manage the writes that a former leader set aside."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ SET_ASIDE: Final = "/sites/set-aside"
 
 
 class LeadRoutes:
-    """`/sites/leads` and `/sites/set-aside`. The agent of the site answers both."""
+    """The `/sites/leads` and `/sites/set-aside` routes. The site's agent handles both."""
 
-    def __init__(self, ask: AskStorage, log: AccessLog) -> None:
-        self._ask: Final = ask
+    def __init__(self, forward: AskStorage, log: AccessLog) -> None:
+        self._ask: Final = forward
         self._log: Final = log
 
     def routes(self) -> tuple[Route, ...]:
@@ -32,7 +32,7 @@ class LeadRoutes:
                 path=LEADS,
                 role=Role.ENGINEER,
                 handle=self._list,
-                summary="Which site leads which keys, and the writes that are set aside at this site.",
+                summary="List which site leads which keys, and the writes that are set aside at this site.",
                 gives=LeadsView,
             ),
             Route(
@@ -51,11 +51,11 @@ class LeadRoutes:
 
     async def _settle(self, request: Request) -> Answer:
         change, caller = request.json(SetAsideChange), request.caller
-        did, whom = f"{change.do}-write", change.key or "all keys"
-        await self._log.change(caller, did, whom)
-        answer = await self._ask("POST", SET_ASIDE, msgspec.json.encode(change), caller.issuer)
-        if answer.code >= 400:
+        action, target = f"{change.do}-write", change.key or "all keys"
+        await self._log.change(caller, action, target)
+        response = await self._ask("POST", SET_ASIDE, msgspec.json.encode(change), caller.issuer)
+        if response.code >= 400:
             await self._log.note(
-                caller.issuer, caller.peer, did, whom=whom, why_not=f"refused: {answer.code}"
+                caller.issuer, caller.peer, action, whom=target, why_not=f"refused: {response.code}"
             )
-        return answer
+        return response

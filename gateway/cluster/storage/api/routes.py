@@ -1,4 +1,4 @@
-"""`/applications` and `/sites`. The storage service answers both."""
+"""The `/applications` and `/sites` routes, which are forwarded to the storage service."""
 
 from __future__ import annotations
 
@@ -25,26 +25,26 @@ _ON_SOCKET: Final = {
 
 
 class _Storage(Protocol):
-    """The service `storage`."""
+    """The part of the `storage` service that these routes use."""
 
     async def ask_process(self, method: str, path: str, body: bytes, by: str) -> Answer: ...
 
 
 def console_routes(ports: Ports) -> tuple[Route, ...]:
-    """Return the routes of `/api/v1`, which validate and audit a request before they pass it on."""
+    """Return the routes of `/api/v1`, which validate and audit a request before forwarding it."""
     from gateway.api.management.parts import management  # the control socket does not need it
 
-    async def ask(method: str, path: str, body: bytes, by: str) -> Answer:
+    async def forward(method: str, path: str, body: bytes, by: str) -> Answer:
         storage = ports.service(_Storage, running_only=False)
         if storage is None:
-            return Refused(404, "the configuration of this gateway has no section `storage`").answer()
+            return Refused(404, "this gateway's configuration has no `storage` section").answer()
         return await storage.ask_process(method, path, body, by)
 
     audit = management(ports).audit
     return (
-        *ApplicationRoutes(ask, audit).routes(),
-        *LeadRoutes(ask, audit).routes(),
-        *VerificationRoutes(ask, audit).routes(),
+        *ApplicationRoutes(forward, audit).routes(),
+        *LeadRoutes(forward, audit).routes(),
+        *VerificationRoutes(forward, audit).routes(),
     )
 
 
@@ -66,8 +66,8 @@ def socket_routes(ports: Ports) -> tuple[Route | Fallback, ...]:
         if ports.service(_Storage) is None:
             return not_served(request)
         if request.listener is not Listener.SOCKET:
-            return Refused(403, "this is shown and changed by the socket `control` of the state")
-        return Refused(404, f"nothing at {request.method} {request.path.removeprefix('/v1'):.200}")
+            return Refused(403, "only available through the `control` socket in the state directory")
+        return Refused(404, f"no route for {request.method} {request.path.removeprefix('/v1'):.200}")
 
     return (
         *(
@@ -76,7 +76,7 @@ def socket_routes(ports: Ports) -> tuple[Route | Fallback, ...]:
                 path=path,
                 role=Role.ADMINISTRATOR,
                 handle=pass_on,
-                summary="Pass a request on to the storage service.",
+                summary="Forward a request to the storage service.",
                 served=Listener.SOCKET,
                 allows_head=False,
             )

@@ -12,7 +12,7 @@ PATH: Final = "/sites/verify"
 
 
 class Cause(enum.StrEnum):
-    """Why sites differ in a key."""
+    """The reason why a key differs between sites."""
 
     MISSING = "missing"
     NO_CONTENT = "no_content"
@@ -36,14 +36,17 @@ class Verdict(enum.StrEnum):
     """The result of a verification."""
 
     RUNNING = "running"
-    SAME = "same"  # apart from `never` labels, and from paused and given-up copies
+    SAME = "same"  # apart from `never` labels, and from paused and dropped copies
     PENDING = "pending"  # changes are in flight, or conflicts wait for a decision
     DIFFERENT = "different"
     INCOMPLETE = "incomplete"  # no unexpected difference was found, but a site could not be compared
 
 
 class VerifyOptions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What to verify. `keys` is one key, or `PREFIX*`. Without `content`, objects and files are not read."""
+    """Verification options.
+
+    `keys` is one key or `PREFIX*`. Without `content`, objects and files are not read.
+    """
 
     keys: Annotated[str, msgspec.Meta(min_length=1, max_length=2000)] = "*"
     repair: bool = False
@@ -51,7 +54,7 @@ class VerifyOptions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class KeyDifference(msgspec.Struct, frozen=True, kw_only=True):
-    """A key in which the sites differ. `sites` are the ones that `detail` names."""
+    """A key that differs between sites. `sites` lists the sites that `detail` mentions."""
 
     key: str
     rule: str
@@ -63,14 +66,14 @@ class KeyDifference(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SiteCopy(msgspec.Struct, frozen=True, kw_only=True):
-    """What one site holds of a rule. `keys` and `size` (bytes) exclude the `private` keys."""
+    """One site's copy of a rule's keys. `keys` and `size` (bytes) exclude the `private` keys."""
 
     site: str
     state: str  # compared, given_up, no_rule or not_verified
     keys: int = 0
     size: int = 0
     private: int = 0  # keys that stay at the site because of a `never` label
-    reason: str = ""  # with no_rule: why a rule with this match, if the site has one, shares nothing
+    reason: str = ""  # with no_rule: why the site's rule with this match, if it has one, shares nothing
 
 
 class RuleResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -96,11 +99,11 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str
     verdict: Verdict
-    scanned: int = 0  # keys so far, at all sites together
+    scanned: int = 0  # keys scanned so far, across all sites
     rules: tuple[RuleResult, ...] = ()
-    differences: tuple[KeyDifference, ...] = ()  # the first ones of each cause; `rules` counts all
+    differences: tuple[KeyDifference, ...] = ()  # the first few of each cause; `rules` has the full counts
     unverified: tuple[UnverifiedSite, ...] = ()
-    elsewhere: tuple[str, ...] = ()  # rules that only other sites share: verify them at one of these
+    elsewhere: tuple[str, ...] = ()  # rules that only other sites share; verify them at one of those sites
 
 
 def verdict_of(rules: Iterable[RuleResult], *, is_complete: bool) -> Verdict:

@@ -15,10 +15,10 @@ from gateway.core.role import Role
 
 
 class VerificationRoutes:
-    """`/sites/verify`."""
+    """The `/sites/verify` routes."""
 
-    def __init__(self, ask: AskStorage, log: AccessLog) -> None:
-        self._ask: Final = ask
+    def __init__(self, forward: AskStorage, log: AccessLog) -> None:
+        self._ask: Final = forward
         self._log: Final = log
 
     def routes(self) -> tuple[Route, ...]:
@@ -38,7 +38,8 @@ class VerificationRoutes:
                 path=PATH + "/{id}",
                 role=Role.ENGINEER,
                 handle=self._poll,
-                summary="The result of a verification. Repeat the request while its verdict is `running`.",
+                summary="Get the result of a verification. Repeat the request while its verdict is "
+                "`running`.",
                 gives=Verification,
             ),
         )

@@ -1,4 +1,4 @@
-"""All that the storage process has for applications, put together."""
+"""Assembly of the storage process's components for application authentication, permissions and quotas."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.storage")
 
-KNOWN_S: Final = 2.0  # that an answer waits at most until this member knows what it says
+KNOWN_S: Final = 2.0  # maximum time that a response waits for this member's copy to include the change
 AGAIN_S: Final = 5.0
 
 
 class ApplicationAccess:
-    """`run` it beside the server."""
+    """Access control for applications. Call `run` alongside the server."""
 
     def __init__(
         self,
@@ -42,7 +42,10 @@ class ApplicationAccess:
         count: Count,
         retention: Retention | None = None,
     ) -> None:
-        """`audience`: the store that tokens are for. `count()`: what each application has written."""
+        """Create the components. `audience` is the store that tokens are issued for.
+
+        `count()` returns each application's storage usage.
+        """
         self._copy: Final = copy
         self.directory: Final = Directory()
         self._quotas: Final = Quotas(self.directory, copy, count, retention)
@@ -59,40 +62,46 @@ class ApplicationAccess:
         )
         self.service: Final = ApplicationService(self.issuer)
 
-    async def answer(self, ask: Ask) -> Reply:
-        """What the gateway hands on of people who look after applications."""
-        found = await self.administration.answer(ask.method, ask.path, ask.body, ask.credential)
-        if ask.method != "GET" and found.code < 300:  # who is told of it may rely on it at this member
-            with contextlib.suppress(GatewayError, TimeoutError):  # it is done all the same
+    async def answer(self, request: Ask) -> Reply:
+        """Handle an application management request forwarded by the gateway."""
+        response = await self.administration.answer(
+            request.method, request.path, request.body, request.credential
+        )
+        if request.method != "GET" and response.code < 300:  # make the change visible at this member first
+            with contextlib.suppress(GatewayError, TimeoutError):  # the change has been made anyway
                 async with asyncio.timeout(KNOWN_S):
                     await self._copy.catch_up()
-        return Reply(ask.number, found.code, found.body, found.content_type)
+        return Reply(request.number, response.code, response.body, response.content_type)
 
     def status(self) -> tuple[ApplicationState, ...]:
-        """Of each application."""
+        """Return the call counts and usage of each application."""
         return tuple(
             [
                 ApplicationState(
-                    one.record.id, one.calls, one.denied, one.usage.content_bytes, self._quotas.is_counted
+                    application.record.id,
+                    application.calls,
+                    application.denied,
+                    application.usage.content_bytes,
+                    self._quotas.is_counted,
                 )
-                for one in self.directory
+                for application in self.directory
             ]
         )
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Keep the directory, quotas and signing key up to date until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(follow(self._copy, self.directory))
             tasks.create_task(self._quotas.run())
             tasks.create_task(self._prepare_key())
 
     async def _prepare_key(self) -> None:
-        """Before anybody asks for a token: other members hear of the key meanwhile."""
+        """Create the signing key before the first token request, so that other members receive it in time."""
         while True:
             try:
                 await self._keys.current()
             except GatewayError as error:
-                _log.info("tokens cannot be signed yet", extra={"reason": str(error)})
+                _log.info("cannot sign tokens yet", extra={"reason": str(error)})
                 await asyncio.sleep(AGAIN_S)
             else:
                 return

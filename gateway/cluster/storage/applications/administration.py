@@ -1,4 +1,4 @@
-"""Adds, changes, revokes and removes applications. Two people who do that at once lose nothing."""
+"""Adds, changes, revokes and removes applications. Concurrent changes do not overwrite each other."""
 
 from __future__ import annotations
 
@@ -42,12 +42,12 @@ from gateway.core.errors import GatewayError
 
 APPLICATIONS_MAX: Final = 500
 _ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
-_TRIES: Final = 5  # while somebody else changes the same application
+_TRIES: Final = 5  # attempts when the same application is changed concurrently
 _LIMITS: Final = msgspec.structs.fields(Limits)
 
 
 class Administration:
-    """Answers what the gateway hands on of `/applications`."""
+    """Handles the `/applications` requests that the gateway forwards."""
 
     def __init__(
         self,
@@ -57,14 +57,20 @@ class Administration:
         *,
         is_counted: Callable[[], bool] = lambda: True,
     ) -> None:
-        """`is_counted`: whether it is known yet what the applications store."""
+        """Initialise the handler.
+
+        `is_counted` returns whether the applications' storage usage is known yet.
+        """
         self._is_counted: Final = is_counted
         self._engine: Final = engine
         self._directory: Final = directory
         self._clock: Final = clock
 
     async def answer(self, method: str, path: str, body: bytes, by: str) -> Answer:
-        """`by`: who asks, as the audit names people. Never raises for what it is asked."""
+        """Handle a request and return the response, also for errors.
+
+        `by` is the caller's name in the audit log.
+        """
         request = Request(caller=Caller(), method=method, path=path, body=body)
         parts = [unquote(part) for part in path.removeprefix(PATH).strip("/").split("/") if part]
         try:
@@ -75,81 +81,83 @@ class Administration:
                     return await self._add(request.json(NewApplication), by)
                 case ("PATCH", id_):
                     change = request.json(ApplicationChange)
-                    return answer(self._view(await self._replace(id_, lambda one: _changed(one, change))))
+                    return answer(
+                        self._view(await self._replace(id_, lambda record: _changed(record, change)))
+                    )
                 case ("POST", id_, "secret"):
                     return await self._rotate(id_, request.json(NewSecret))
                 case ("DELETE", id_, "secret"):
                     return answer(self._view(await self._replace(id_, _revoked)))
                 case ("DELETE", id_):
                     return await self._remove(id_)
-            raise Refused(404, f"nothing at {method} {path:.200}")
-        except Refused as refused:
-            return refused.answer()
+            raise Refused(404, f"no route for {method} {path:.200}")
+        except Refused as rejection:
+            return rejection.answer()
         except WrongRight as error:
             return Refused(400, str(error), field="may").answer()
         except GatewayError as error:
-            return Refused(503, f"the site's store does not answer: {error}").answer()
+            return Refused(503, f"the site's store is not responding: {error}").answer()
 
     async def _all(self) -> list[ApplicationView]:
-        return [self._view(decode(held.value)) for held in await self._records()]
+        return [self._view(decode(stored.value)) for stored in await self._records()]
 
     async def _records(self) -> list[Held]:
-        """All, however many fit one answer."""
+        """Return all application records, reading as many pages as necessary."""
         records: list[Held] = []
         first, end, is_all = APPLICATIONS, end_of(APPLICATIONS), False
         while not is_all:
-            found: Found = await self._engine.look(first, end)
-            records += found.held
-            is_all = found.is_all
+            page: Found = await self._engine.look(first, end)
+            records += page.held
+            is_all = page.is_all
             first = records[-1].key + b"\0" if records else first
         return records
 
     async def _add(self, new: NewApplication, by: str) -> Answer:
         if not _ID.fullmatch(new.id):
             expected = "1 to 64 letters, digits, dots, hyphens and underscores"
-            raise Refused(400, f"found {new.id!r:.100} as a name", field="id", expected=expected)
+            raise Refused(400, f"invalid name {new.id!r:.100}", field="id", expected=expected)
         if not new.may:
             raise Refused(
-                400, "found no right", field="may", expected="one or more, such as 'read recipes/*'"
+                400, "found no rights", field="may", expected="one or more, such as 'read recipes/*'"
             )
         if len(await self._records()) >= APPLICATIONS_MAX:
-            raise Refused(409, f"there are {APPLICATIONS_MAX} applications already")
+            raise Refused(409, f"the limit of {APPLICATIONS_MAX} applications has been reached")
         now_ms, secret = self._now_ms(), new_secret()
         application = Application(
             id=new.id,
             rights=checked(new.may),
             secrets=(Secret(digest_of(secret)),),
-            generation=now_ms,  # tokens of one that was called so before do not hold
+            generation=now_ms,  # invalidates the tokens of an earlier application with this name
             limits=_limits_of(msgspec.structs.asdict(new)),
             until_ms=_future(new.until_ms, now_ms),
             made_ms=now_ms,
             made_by=by,
         )
         if not await self._put(application, revision=0):
-            raise Refused(409, f"there is an application {new.id} already")
+            raise Refused(409, f"application {new.id} already exists")
         return answer(msgspec.structs.replace(self._view(application), secret=secret), 201)
 
-    async def _rotate(self, id_: str, asked: NewSecret) -> Answer:
+    async def _rotate(self, id_: str, options: NewSecret) -> Answer:
         secret, now_ms = new_secret(), self._now_ms()
-        until_ms = now_ms + asked.keep_old_s * 1000
+        until_ms = now_ms + options.keep_old_s * 1000
 
-        def rotated(one: Application) -> Application:
+        def rotated(record: Application) -> Application:
             old = [
-                Secret(kept.digest, min(kept.until_ms or until_ms, until_ms))
-                for kept in one.secrets
-                if asked.keep_old_s and (not kept.until_ms or kept.until_ms > now_ms)
+                Secret(old_secret.digest, min(old_secret.until_ms or until_ms, until_ms))
+                for old_secret in record.secrets
+                if options.keep_old_s and (not old_secret.until_ms or old_secret.until_ms > now_ms)
             ]
-            generation = one.generation if asked.keep_old_s else one.generation + 1
+            generation = record.generation if options.keep_old_s else record.generation + 1
             secrets = (Secret(digest_of(secret)), *old)[:SECRETS_MAX]
-            return msgspec.structs.replace(one, secrets=secrets, generation=generation)
+            return msgspec.structs.replace(record, secrets=secrets, generation=generation)
 
         return answer(
             msgspec.structs.replace(self._view(await self._replace(id_, rotated)), secret=secret), 201
         )
 
     async def _remove(self, id_: str) -> Answer:
-        found = await self._engine.look(key_of(id_))
-        if not found.held:
+        page = await self._engine.look(key_of(id_))
+        if not page.held:
             raise _unknown(id_)
         outcome = await self._engine.change(Delete(key_of(id_)))
         if outcome.error:
@@ -157,19 +165,19 @@ class Administration:
         return Answer(204, b"")
 
     async def _replace(self, id_: str, change: Callable[[Application], Application]) -> Application:
-        """Again, where somebody else was quicker."""
+        """Apply `change` to an application's record, retrying if it is changed concurrently."""
         for _ in range(_TRIES):
-            found: Found = await self._engine.look(key_of(id_))
-            if not found.held:
+            page: Found = await self._engine.look(key_of(id_))
+            if not page.held:
                 raise _unknown(id_)
-            held = found.held[0]
-            application = change(decode(held.value))
-            if await self._put(application, revision=held.revision):
+            stored = page.held[0]
+            application = change(decode(stored.value))
+            if await self._put(application, revision=stored.revision):
                 return application
-        raise Refused(409, f"{id_} is being changed by somebody else: look at it, and try again")
+        raise Refused(409, f"{id_} is being changed by another user: check it and try again")
 
     async def _put(self, application: Application, *, revision: int) -> bool:
-        """Whether the record still had that revision."""
+        """Store the record if it is still at `revision`, and return whether it was stored."""
         key = key_of(application.id)
         put = Put(key, encode(application))
         outcome = await self._engine.change(Transaction((Check(key, revision),), (put,)))
@@ -177,43 +185,43 @@ class Administration:
             raise GatewayError(outcome.error)
         return outcome.is_done
 
-    def _view(self, one: Application) -> ApplicationView:
-        known, now_ms = self._directory.find(one.id), self._now_ms()
-        state = "revoked" if one.is_revoked else "ended" if one.has_ended(now_ms) else "active"
-        usage = Usage() if known is None else known.usage
+    def _view(self, record: Application) -> ApplicationView:
+        cached, now_ms = self._directory.find(record.id), self._now_ms()
+        state = "revoked" if record.is_revoked else "ended" if record.has_ended(now_ms) else "active"
+        usage = Usage() if cached is None else cached.usage
         return ApplicationView(
-            id=one.id,
-            may=one.rights,
-            **msgspec.structs.asdict(one.limits),
-            until_ms=one.until_ms or None,
+            id=record.id,
+            may=record.rights,
+            **msgspec.structs.asdict(record.limits),
+            until_ms=record.until_ms or None,
             state=state,
-            made_ms=one.made_ms,
-            made_by=one.made_by,
+            made_ms=record.made_ms,
+            made_by=record.made_by,
             stored_bytes=usage.content_bytes,
             quota_used_bytes=usage.stored_bytes,
             keys=usage.keys,
             is_counted=self._is_counted(),
-            calls=0 if known is None else known.calls,
-            denied=0 if known is None else known.denied,
-            used_ms=None if known is None else known.used_ms or None,
+            calls=0 if cached is None else cached.calls,
+            denied=0 if cached is None else cached.denied,
+            used_ms=None if cached is None else cached.used_ms or None,
         )
 
     def _now_ms(self) -> int:
         return self._clock.wall_ns() // 1_000_000
 
 
-def _changed(one: Application, change: ApplicationChange) -> Application:
-    given = {
+def _changed(record: Application, change: ApplicationChange) -> Application:
+    changes = {
         name: value for name, value in msgspec.structs.asdict(change).items() if value is not msgspec.UNSET
     }
-    if not given:
+    if not changes:
         expected = ", ".join(field.name for field in msgspec.structs.fields(ApplicationChange))
-        raise Refused(400, "found no change", expected=expected)
+        raise Refused(400, "found no changes", expected=expected)
     return msgspec.structs.replace(
-        one,
-        rights=checked(given["may"]) if "may" in given else one.rights,
-        until_ms=given["until_ms"] or 0 if "until_ms" in given else one.until_ms,
-        limits=_limits_of(msgspec.structs.asdict(one.limits) | given),
+        record,
+        rights=checked(changes["may"]) if "may" in changes else record.rights,
+        until_ms=changes["until_ms"] or 0 if "until_ms" in changes else record.until_ms,
+        limits=_limits_of(msgspec.structs.asdict(record.limits) | changes),
     )
 
 
@@ -221,15 +229,15 @@ def _limits_of(fields: dict[str, int]) -> Limits:
     return Limits(**{field.name: fields[field.name] for field in _LIMITS})
 
 
-def _revoked(one: Application) -> Application:
-    return msgspec.structs.replace(one, secrets=(), generation=one.generation + 1)
+def _revoked(record: Application) -> Application:
+    return msgspec.structs.replace(record, secrets=(), generation=record.generation + 1)
 
 
 def _future(until_ms: int | None, now_ms: int) -> int:
     if until_ms is not None and until_ms <= now_ms:
-        raise Refused(400, "found a time that is over", field="until_ms", expected="a time to come, or null")
+        raise Refused(400, "found a time in the past", field="until_ms", expected="a future time, or null")
     return until_ms or 0
 
 
 def _unknown(id_: str) -> Refused:
-    return Refused(404, f"there is no application {id_:.100}")
+    return Refused(404, f"application {id_:.100} not found")

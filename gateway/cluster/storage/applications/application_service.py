@@ -1,4 +1,4 @@
-"""`ApplicationService` of the schema: how an application gets in."""
+"""The gRPC `ApplicationService`, through which an application authenticates."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED
 
 
 class ApplicationService:
-    """Anybody may call it."""
+    """Implements the gRPC `ApplicationService`. Calls need no token."""
 
     descriptor: Final = schema.DESCRIPTOR.services_by_name["ApplicationService"]
 
@@ -24,7 +24,7 @@ class ApplicationService:
     async def GetToken(  # noqa: N802 - as in the schema
         self, request: schema.GetTokenRequest, call: Call
     ) -> schema.GetTokenResponse:
-        """For at most 10 minutes."""
+        """Issue an access token, valid for at most 10 minutes, for an application's ID and secret."""
         try:
             issued = await self._issuer.issue(request.id, request.secret, call.context.peer())
         except WrongSecret as error:
@@ -34,5 +34,5 @@ class ApplicationService:
     async def GetKeys(  # noqa: N802 - as in the schema
         self, _request: schema.GetKeysRequest, _call: Call
     ) -> schema.GetKeysResponse:
-        """Of all members."""
+        """Return the public token-signing keys of all members."""
         return schema.GetKeysResponse(jwks=self._issuer.key_set().decode())

@@ -1,4 +1,4 @@
-"""All applications and public keys, as the store has them: whoever is judged is looked up here, in memory."""
+"""The in-memory directory of the applications and public keys in the store, used to authorise calls."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _log = logging.getLogger("gateway.storage")
 
 
 class KnownApplication:
-    """One application while this process runs: its record may become another one."""
+    """The runtime state of one application, which outlives changes to its record."""
 
     __slots__ = ("calls", "denied", "is_gone", "listeners", "rates", "record", "rights", "usage", "used_ms")
 
@@ -33,13 +33,14 @@ class KnownApplication:
         self.is_gone = False
         self.rates = UseRate(record.limits)
         self.usage = Usage()
-        self.listeners: Final[set[Callable[[], None]]] = set()  # streams, told of another record
+        # callbacks of streams, run when the record changes
+        self.listeners: Final[set[Callable[[], None]]] = set()
         self.calls = 0
         self.denied = 0
         self.used_ms = 0
 
     def use(self, record: Application | None) -> None:
-        """From now on; None: it was removed."""
+        """Replace the record and notify the listeners. None means that the application was removed."""
         if record is None:
             self.is_gone = True
         else:
@@ -49,7 +50,7 @@ class KnownApplication:
             listener()
 
     def holds(self, generation: int, now_ms: int) -> bool:
-        """Whether tokens of that generation let it in."""
+        """Return whether tokens of `generation` are currently valid for this application."""
         record = self.record
         return not (
             self.is_gone
@@ -60,7 +61,7 @@ class KnownApplication:
 
 
 class Directory:
-    """Fed by the copy of the store."""
+    """The applications and token keys, kept up to date from the copy of the store."""
 
     def __init__(self) -> None:
         self._loaded: Final[set[bytes]] = set()
@@ -71,27 +72,29 @@ class Directory:
         return iter([application for application in self._applications.values() if not application.is_gone])
 
     def check_loaded(self) -> None:
-        """Raises `Failure` before the store has said who there is: then nobody is wrong yet."""
+        """Raise `Failure` if the applications are not loaded yet, so that valid credentials are not reported
+        as wrong.
+        """
         if len(self._loaded) < len(PREFIXES):
-            text = "this gateway does not know the applications yet: the store has not answered"
+            text = "this gateway has not loaded the applications yet: the store has not responded"
             raise Failure(REASON_UNAVAILABLE, text)
 
     def find(self, id_: str) -> KnownApplication | None:
-        """None where there is none."""
+        """Return the application with this ID, or None."""
         application = self._applications.get(id_)
         return None if application is None or application.is_gone else application
 
     def key(self, key_id: str, now_ms: int) -> Ed25519PublicKey | None:
-        """By which a token can be checked."""
-        found = self._keys.get(key_id)
-        return None if found is None or found[0].until_ms <= now_ms else found[1]
+        """Return the public key for verifying a token, or None if it is unknown or expired."""
+        entry = self._keys.get(key_id)
+        return None if entry is None or entry[0].until_ms <= now_ms else entry[1]
 
     def keys(self) -> dict[str, PublishedKey]:
-        """All that are published."""
-        return {key_id: found[0] for key_id, found in self._keys.items()}
+        """Return all published keys by key ID."""
+        return {key_id: entry[0] for key_id, entry in self._keys.items()}
 
     def replace(self, prefix: bytes, items: Mapping[bytes, bytes]) -> None:
-        """All that the store holds below a prefix."""
+        """Replace all records under `prefix` with `items`."""
         for id_ in list(self._applications if prefix == APPLICATIONS else self._keys):
             if (key := prefix + id_.encode()) not in items:
                 self.take(key, None)
@@ -100,17 +103,15 @@ class Directory:
         self._loaded.add(prefix)
 
     def take(self, key: bytes, value: bytes | None) -> None:
-        """What the store holds at a key from now on; None: nothing. Other keys than ours are skipped."""
+        """Apply a change to a store key; a `value` of None means deletion. Unrelated keys are ignored."""
         try:
             if key.startswith(APPLICATIONS):
                 self._take_application(key.removeprefix(APPLICATIONS).decode(), value)
             elif key.startswith(KEYS_PREFIX):
                 self._take_key(key.removeprefix(KEYS_PREFIX).decode(), value)
         except (msgspec.MsgspecError, ValueError) as error:
-            _log.error(
-                "a record of an application cannot be read", extra={"key": repr(key), "fault": str(error)}
-            )
-            if key.startswith(APPLICATIONS):  # what it says may be that somebody is revoked
+            _log.error("cannot decode an application record", extra={"key": repr(key), "fault": str(error)})
+            if key.startswith(APPLICATIONS):  # fail closed: the record might be a revocation
                 self._take_application(key.removeprefix(APPLICATIONS).decode(errors="replace"), None)
 
     def _take_application(self, id_: str, value: bytes | None) -> None:
@@ -132,9 +133,12 @@ class Directory:
 
 
 def _rights_of(record: Application) -> Rights:
-    """What cannot be read allows nothing."""
+    """Return the record's rights, or no rights if they cannot be parsed."""
     try:
         return Rights(record.rights)
     except WrongRight as error:
-        _log.error("an application has no rights", extra={"application": record.id, "fault": str(error)})
+        _log.error(
+            "application has invalid rights and is denied all access",
+            extra={"application": record.id, "fault": str(error)},
+        )
         return Rights(())

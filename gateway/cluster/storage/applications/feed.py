@@ -1,4 +1,4 @@
-"""Keeps the directory of applications as the copy of the store has it."""
+"""Keeps the application directory in sync with the copy of the store."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ AGAIN_S: Final = 0.5
 
 
 async def follow(copy: StoreCopy, directory: Directory) -> None:
-    """Until it is cancelled."""
+    """Apply the store's changes to `directory` until cancelled."""
     async with asyncio.TaskGroup() as tasks:
         for prefix in PREFIXES:
             tasks.create_task(_follow(copy, directory, prefix), name="applications")
@@ -32,5 +32,5 @@ async def _follow(copy: StoreCopy, directory: Directory, prefix: bytes) -> None:
                 async for update in updates:
                     for change in update.changes:
                         directory.take(change.key, None if change.item is None else change.item.value)
-        except GatewayError:  # what changed is forgotten, or too many others wait: all of it is here
+        except GatewayError:  # changes were compacted, or too many watches: reload from the copy
             await asyncio.sleep(AGAIN_S)

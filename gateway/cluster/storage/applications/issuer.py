@@ -1,4 +1,4 @@
-"""Gives an application a token for its id and secret."""
+"""Issues access tokens to applications in exchange for their ID and secret."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.storage")
 
-_LOOKS_PER_S: Final = 10  # at the store, for what this process has not heard of yet
+_LOOKS_PER_S: Final = 10  # store lookups for credentials that this process does not know yet
 ID_CHARACTERS_MAX: Final = 64
-WRONG: Final = "no application has this id and secret, or it was revoked"
+WRONG: Final = "invalid application ID or secret, or the application was revoked"
 
 
 class IssuedToken(msgspec.Struct, frozen=True):
-    """For the metadata of each call."""
+    """An access token, to be sent in the metadata of each call."""
 
     token: str
     expires_in_s: int
 
 
 class WrongSecret(Exception):
-    """Nobody gets a token for this. Why is in the log alone."""
+    """An application's credentials are invalid. The exact reason is only logged."""
 
 
 class TokenIssuer:
-    """The same for gRPC and HTTPS."""
+    """Issues access tokens, for both gRPC and HTTPS."""
 
     def __init__(
         self,
@@ -55,22 +55,25 @@ class TokenIssuer:
         self._engine: Final = engine
         self._clock: Final = clock
         self._audience: Final = audience
-        self._refusals: Final = RareLog(_log, "an application gets no token", clock)
-        self._entries: Final = RareLog(_log, "an application logs in", clock, level=logging.INFO)
+        self._refusals: Final = RareLog(_log, "token request rejected", clock)
+        self._entries: Final = RareLog(_log, "application logged in", clock, level=logging.INFO)
         self._looks: Final = Rate(_LOOKS_PER_S)
 
     async def issue(self, id_: str, secret: str, peer: str) -> IssuedToken:
-        """Raises `WrongSecret`, and `GatewayError` where no token can be made now."""
+        """Check the credentials and return a token.
+
+        Raise `WrongSecret` if they are invalid, and `GatewayError` if no token can be signed now.
+        """
         self._directory.check_loaded()
         application = self._admitted(id_, secret)
-        if application is None and 0 < len(id_) <= ID_CHARACTERS_MAX:  # perhaps it was added just now
+        if application is None and 0 < len(id_) <= ID_CHARACTERS_MAX:  # it may have just been added
             await self._look_again(id_)
             application = self._admitted(id_, secret)
         if application is None:
             name, why_not = id_[:ID_CHARACTERS_MAX], self._why_not(id_)
-            known = "" if self._directory.find(id_) is None else name
+            known_name = "" if self._directory.find(id_) is None else name
             self._refusals.tell(why_not, application=name, peer=peer)
-            self._notes.add("log-in", known, peer, name=name, why_not=why_not)
+            self._notes.add("log-in", known_name, peer, name=name, why_not=why_not)
             raise WrongSecret(WRONG)
         key = await self._keys.current()
         now_s, record = self._clock.wall_ns() // 1_000_000_000, application.record
@@ -88,7 +91,7 @@ class TokenIssuer:
         return IssuedToken(sign(claims, key.key, key.id), ends_s - now_s)
 
     def key_set(self) -> bytes:
-        """JSON, by which anybody can check the tokens of every member."""
+        """Return the JSON Web Key Set for verifying the tokens of every member."""
         return key_set(self._directory.keys(), self._clock.wall_ns() // 1_000_000)
 
     def _admitted(self, id_: str, secret: str) -> KnownApplication | None:
@@ -98,25 +101,28 @@ class TokenIssuer:
         return application if application.record.has_secret(secret, now_ms) else None
 
     async def _look_again(self, id_: str) -> None:
-        """Whether the store has heard of it before us. Not often: strangers can ask for that."""
+        """Refresh an application's record from the store.
+
+        Rate-limited, because unauthenticated clients can trigger it.
+        """
         if self._looks.wait_s(self._clock.monotonic_ns()):
             return
         self._looks.spend(1)
         try:
-            found = await self._engine.look(key_of(id_))
+            result = await self._engine.look(key_of(id_))
         except GatewayError:
             return
-        for held in found.held:
-            self._directory.take(held.key, held.value)
+        for stored in result.held:
+            self._directory.take(stored.key, stored.value)
 
     def _why_not(self, id_: str) -> str:
         application = self._directory.find(id_)
         if application is None:
-            return "there is no such application"
+            return "unknown application"
         if application.record.is_revoked:
-            return "it was revoked"
+            return "application was revoked"
         return (
-            "its time is over"
+            "application has expired"
             if application.record.has_ended(self._clock.wall_ns() // 1_000_000)
-            else "its secret is wrong"
+            else "wrong secret"
         )

@@ -1,4 +1,4 @@
-"""Who calls, and may they do this? Answered from memory; a token is checked once."""
+"""Authentication and authorisation of application calls, without I/O. Each token is verified only once."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from gateway.core.clock import Clock
 
 _log = logging.getLogger("gateway.storage")
 
-TOKENS_MAX: Final = 10_000  # that are remembered once they are checked
-_UPLOAD: Final = "edgegateway.v1.ObjectService/PutChunks"  # what it takes is counted by its receipts
-WRONG: Final = "the token does not hold: ask for a new one"
+TOKENS_MAX: Final = 10_000  # size of the cache of verified tokens
+_UPLOAD: Final = "edgegateway.v1.ObjectService/PutChunks"  # its bytes are counted from its receipts
+WRONG: Final = "invalid or expired token: request a new one"
 
 
 class Caller:
-    """An application, as a checked token lets it in. What it may do follows its record at once."""
+    """An application authenticated by a verified token. Changes to its rights take effect immediately."""
 
     __slots__ = ("ends_ms", "generation", "known", "name")
 
@@ -40,24 +40,24 @@ class Caller:
 
     @property
     def quota_bytes(self) -> int:
-        """How many bytes it may store; 0 is no limit."""
+        """The number of bytes that the application may store; 0 means no limit."""
         return self.known.record.limits.stored_bytes_max
 
     def may_read(self, key: str) -> bool:
-        """Whether lists, queries and watches show it this key."""
+        """Return whether lists, queries and watches may include `key`."""
         return self.known.rights.may(READ, key)
 
     def may_write(self, key: str) -> bool:
-        """Whether it may change or delete this key."""
+        """Return whether the application may write or delete `key`."""
         return self.known.rights.may(WRITE, key)
 
     def may_read_tag(self, tag: str) -> bool:
-        """Whether lists and subscriptions show it this tag, DEVICE/TAG."""
+        """Return whether lists and subscriptions may include `tag`, given as DEVICE/TAG."""
         return self.known.rights.may(READ_TAGS, tag)
 
 
 class ApplicationJudge:
-    """Judges calls by the directory of applications. As `gateway.cluster.storage.calls.Judge`."""
+    """Authorises calls using the application directory. Implements `gateway.cluster.storage.calls.Judge`."""
 
     def __init__(
         self,
@@ -68,15 +68,15 @@ class ApplicationJudge:
         quotas: Quotas | None = None,
         notes: AccessNotes | None = None,
     ) -> None:
-        """`audience`: for whom tokens must be."""
+        """Initialise the authoriser. `audience` is the audience that tokens must have."""
         self._notes: Final = notes or AccessNotes(clock)
         self._quotas: Final = quotas
         self._directory: Final = directory
         self._clock: Final = clock
         self._audience: Final = audience
         self._callers: Final[dict[str, Caller]] = {}  # by token
-        self._refusals: Final = RareLog(_log, "a token is refused", clock)
-        self._denials: Final = RareLog(_log, "an application is denied", clock)
+        self._refusals: Final = RareLog(_log, "token rejected", clock)
+        self._denials: Final = RareLog(_log, "application call denied", clock)
 
     def authenticate(self, context: Any) -> Caller:
         """Return the caller whose token the call carries. Raises `Failure` without a valid token."""
@@ -91,19 +91,20 @@ class ApplicationJudge:
         return caller
 
     def admit(self, method: str, request: Any, context: Any) -> Caller:
-        """Identify the caller. Raises `Failure` if it is unknown or not authorized."""
+        """Authenticate and authorise a call, and return the caller. Raise `Failure` if it is not allowed."""
         caller = self.authenticate(context)
         application = caller.known
         application.calls += 1
         if application.rates.is_limited:
             self._slow_down(application, request)
         self._judge(method, request, application, context)
-        if self._quotas is not None and method != COMMIT:  # its service checks, as it can recognise a retry
+        # the object service checks this, as it can recognise a retry
+        if self._quotas is not None and method != COMMIT:
             self._check_quota(self._quotas, method, request, caller)
         return caller
 
     def judge(self, method: str, request: Any, application: Caller, context: Any) -> None:
-        """As `Judge.judge`: rights and quotas."""
+        """Check the rights and quotas for a further request, as `Judge.judge` specifies."""
         self._judge(method, request, application.known, context)
         if self._quotas is not None:
             self._check_quota(self._quotas, method, request, application)
@@ -111,9 +112,9 @@ class ApplicationJudge:
     def _check_quota(self, quotas: Quotas, method: str, request: Any, caller: Caller) -> None:
         try:
             quotas.check(caller.known, method, request)
-        except Failure as refusal:
+        except Failure as rejection:
             raise ProvisionalRefusal(
-                refusal, partial(self._recheck, quotas, method, request, caller)
+                rejection, partial(self._recheck, quotas, method, request, caller)
             ) from None
 
     async def _recheck(self, quotas: Quotas, method: str, request: Any, caller: Caller) -> Caller:
@@ -122,21 +123,27 @@ class ApplicationJudge:
         quotas.check(caller.known, method, request)
         return caller
 
-    def readmit(self, method: str, request: Any, application: Caller, answer: Any) -> float:
-        """As `Judge.readmit`. Who was revoked during a read gets no answer, also no empty one."""
-        known = application.known
+    def readmit(self, method: str, request: Any, application: Caller, response: Any) -> float:
+        """As `Judge.readmit`.
+
+        An application revoked during a read gets no response, not even an empty one.
+        """
+        state = application.known
         if method not in CHANGING:
             if not _holds(application, self._clock.wall_ns() // 1_000_000):
                 raise _not_authenticated(WRONG)
-            self._judge(method, request, known)
-        if not known.rates.is_limited:
+            self._judge(method, request, state)
+        if not state.rates.is_limited:
             return 0.0
-        receipt = answer.receipt.size if method == _UPLOAD else 0
-        known.rates.bytes.spend(answer.ByteSize() + receipt)
-        return known.rates.bytes.wait_s(self._clock.monotonic_ns())
+        receipt = response.receipt.size if method == _UPLOAD else 0
+        state.rates.bytes.spend(response.ByteSize() + receipt)
+        return state.rates.bytes.wait_s(self._clock.monotonic_ns())
 
     def caller(self, token: str, now_ms: int, peer: str) -> Caller:
-        """Whom a token lets in. Raises `Failure`; why not is in the log alone."""
+        """Verify `token` and return its caller.
+
+        Raise `Failure` if it is invalid; the reason is only logged.
+        """
         self._directory.check_loaded()
         name = ""
         try:
@@ -149,27 +156,32 @@ class ApplicationJudge:
             name = claims.sub
             application = self._directory.find(name)
             if application is None:
-                raise WrongToken("its application is not known")
+                raise WrongToken("unknown application")
             caller = Caller(application, generation=claims.gen, ends_ms=int(claims.exp * 1000))
             if not _holds(caller, now_ms):
-                raise WrongToken("its application was revoked")
-        except WrongToken as wrong:
-            self._refusals.tell(str(wrong), peer=peer)
-            self._notes.add("use-token", name, peer, why_not=str(wrong))
+                raise WrongToken("application was revoked")
+        except WrongToken as error:
+            self._refusals.tell(str(error), peer=peer)
+            self._notes.add("use-token", name, peer, why_not=str(error))
             raise _not_authenticated(WRONG) from None
         return caller
 
     def _judge(self, method: str, request: Any, application: KnownApplication, context: Any = None) -> None:
-        """`context`: at the beginning of a call."""
+        """Raise `Failure` if the application lacks a right for the request.
+
+        `context` is given at the start of a call.
+        """
         rule = RULES.get(method)
-        lacking = f"call {method}" if rule is None else rule(request, application.rights)
-        if lacking:
+        denied_action = f"call {method}" if rule is None else rule(request, application.rights)
+        if denied_action:
             name = application.record.id
             application.denied += 1
-            self._denials.tell(f"{name} has no right for {method}", application=name, lacking=lacking[:300])
-            peer, whom = "" if context is None else context.peer(), method.rpartition(".")[2]
-            self._notes.add("call", name, peer, whom=whom, why_not=f"may not {lacking:.300}")
-            raise Failure(REASON_DENIED, f"{name} may not {lacking:.300}")
+            self._denials.tell(
+                f"{name} is not authorised for {method}", application=name, lacking=denied_action[:300]
+            )
+            peer, target = "" if context is None else context.peer(), method.rpartition(".")[2]
+            self._notes.add("call", name, peer, whom=target, why_not=f"may not {denied_action:.300}")
+            raise Failure(REASON_DENIED, f"{name} may not {denied_action:.300}")
 
     def _remember(self, token: str, caller: Caller) -> Caller:
         if len(self._callers) >= TOKENS_MAX:
@@ -185,7 +197,7 @@ class ApplicationJudge:
             calls, size = limits.calls_per_s or "any", limits.bytes_per_s or "any"
             raise Failure(
                 REASON_FULL,
-                f"{application.record.id} is too fast: try again in {wait_s:.1f} s",
+                f"{application.record.id} exceeded its rate limit: try again in {wait_s:.1f} s",
                 expected=f"{calls} calls and {size} bytes a second",
             )
         rates.calls.spend(1)
@@ -198,7 +210,7 @@ def _holds(caller: Caller, now_ms: int) -> bool:
 
 
 def _token_of(context: Any) -> str:
-    """Of `authorization: Bearer TOKEN` (RFC 6750 §2.1)."""
+    """Return the token from the call's `authorization: Bearer TOKEN` metadata (RFC 6750 §2.1)."""
     for name, text in context.invocation_metadata():
         if name == "authorization" and text[:7] in {"Bearer ", "bearer "}:
             return str(text[7:])

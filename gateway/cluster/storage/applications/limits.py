@@ -1,4 +1,4 @@
-"""How much an application uses, and how fast."""
+"""Rate limits and storage usage of an application."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Rate(TokenBucket):
 
 
 class UseRate:
-    """Of one application at this gateway."""
+    """The call and byte rate limits of one application at this gateway."""
 
     __slots__ = ("bytes", "calls", "is_limited")
 
@@ -33,11 +33,11 @@ class UseRate:
 
 
 class Usage:
-    """What it keeps in the store."""
+    """The storage that one application uses."""
 
     __slots__ = ("content_bytes", "keys", "stored_bytes")
 
     def __init__(self) -> None:
         self.keys = 0
-        self.stored_bytes = 0  # what counts against its quota
-        self.content_bytes = 0  # of values and objects alone, at the last count
+        self.stored_bytes = 0  # bytes counted against its quota
+        self.content_bytes = 0  # values and objects only, as of the last count

@@ -1,8 +1,8 @@
-"""How much applications keep in the store: a write above the quota is refused before it is tried.
+"""Storage quotas of applications. A write that would exceed the quota is rejected before it is attempted.
 
-What all of them have written is counted anew every few seconds, what this process has let through since then
-is added. So several gateways together may let a little more through than the quota says. Before a
-write is refused, its application is counted again, because deletions and failed writes may have made room.
+Usage is recounted every few seconds, and the writes that this process has admitted since then are added.
+Several gateways together may therefore admit slightly more than the quota. Before a write is rejected, its
+application's usage is recounted, because deletions and failed writes may have freed space.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from gateway.core.errors import GatewayError, StorageError
 _log = logging.getLogger("gateway.storage")
 
 COUNT_EVERY_S: Final = 5.0
-RECOUNT_S: Final = 2.0  # the longest that a refusal waits for a fresh count
-ADMITTED_MAX: Final = 10_000  # writes remembered since the last count; a retry of a later one counts again
+RECOUNT_S: Final = 2.0  # maximum time that a rejection waits for a recount
+ADMITTED_MAX: Final = 10_000  # writes tracked since the last count; beyond this, a retry counts twice
 Written: TypeAlias = Iterable[tuple[str, int]]  # each key, and its size as `quota_bytes` counts it
 Count: TypeAlias = Callable[[], Awaitable[Mapping[str, tuple[int, int, int]]]]
-"""As `EntryIndex.usages`."""
+"""A function that returns each application's usage, as `EntryIndex.usages` does."""
 
 
 def _of_write(write: Any) -> tuple[str, int]:
@@ -42,12 +42,12 @@ def _sized(request: Any, content_bytes: int) -> tuple[str, int]:
 
 
 def _of_transaction(request: Any) -> Written:
-    """The larger one of its two ways."""
-    ways = [
-        [_of_write(one.write) for one in operations if one.WhichOneof("kind") == "write"]
+    """Return the writes of the larger of the transaction's two branches."""
+    branches = [
+        [_of_write(operation.write) for operation in operations if operation.WhichOneof("kind") == "write"]
         for operations in (request.then, request.otherwise)
     ]
-    return max(ways, key=lambda way: sum(size for _, size in way))
+    return max(branches, key=lambda way: sum(size for _, size in way))
 
 
 _STORAGE: Final = "edgegateway.v1.StorageService/"
@@ -62,7 +62,7 @@ _UPLOAD: Final = "edgegateway.v1.ObjectService/PutChunks"
 
 
 class _Reservation(msgspec.Struct):
-    """What a call in progress may add to the store. A count may not include it yet."""
+    """The usage that a call in progress may add, which a count may not include yet."""
 
     application: str
     keys: int = 0
@@ -71,7 +71,7 @@ class _Reservation(msgspec.Struct):
 
 
 class Quotas:
-    """Asked by the judge for applications that have a quota."""
+    """Enforces the storage quotas of applications for the authoriser."""
 
     def __init__(
         self, directory: Directory, copy: StoreCopy, count: Count, retention: Retention | None = None
@@ -80,35 +80,40 @@ class Quotas:
         self._copy: Final = copy
         self._count: Final = count
         self._retention: Final = retention
-        self._admitted: Final[set[int]] = set()  # hashes of the writes that were added since the last count
-        self._reservations: Final[dict[object, _Reservation]] = {}  # by the task of the call
-        self._overlapping: list[_Reservation] | None = None  # of the calls during the current recount
+        self._admitted: Final[set[int]] = set()  # hashes of the writes admitted since the last count
+        self._reservations: Final[dict[object, _Reservation]] = {}  # by the call's task
+        self._overlapping: list[_Reservation] | None = None  # reservations that overlap the current recount
         self._counting: Final = asyncio.Lock()
-        self.is_counted = False  # until then, the usage of applications is unknown
+        self.is_counted = False  # usage is unknown until the first count
 
     def check(self, application: KnownApplication, method: str, request: Any) -> None:
-        """Raises `Failure`."""
+        """Reserve quota for a write. Raise `Failure` if it would exceed the application's quota."""
         limits, usage = application.record.limits, application.usage
         name, bytes_max, keys_max = application.record.id, limits.stored_bytes_max, limits.keys_max
-        if method == _UPLOAD and 0 < bytes_max <= usage.stored_bytes:  # what comes of it is judged at the end
+        # the object's size is checked at commit
+        if method == _UPLOAD and 0 < bytes_max <= usage.stored_bytes:
             raise _full(f"{name} may store {bytes_max} bytes", usage.stored_bytes, bytes_max)
         written = WRITTEN.get(method)
         if written is None or not (keys_max or bytes_max):
             return
         entries, identity = tuple(written(request)), request.identity
         attempt = hash((name, identity.session, identity.serial, entries))
-        if identity.serial and attempt in self._admitted:  # a retry must not be refused for its own size
+        if identity.serial and attempt in self._admitted:  # a retry must not be counted twice
             return
         keys, size, hint = usage.keys, usage.stored_bytes, ""
         for key, new in entries:
             old = self._size_of(key, name)
             keys += old is None
             size += new - (old or 0)
-            if method == COMMIT and (kept := self._kept_as_version(key.encode(), name, old or 0)):
-                size += kept
-                hint = ", including older versions: delete the key first to drop them" if kept > 0 else ""
+            if method == COMMIT and (version_bytes := self._kept_as_version(key.encode(), name, old or 0)):
+                size += version_bytes
+                hint = (
+                    ", including older versions: delete the key first to drop them"
+                    if version_bytes > 0
+                    else ""
+                )
         if keys_max and keys > max(keys_max, usage.keys):
-            raise _full(f"{name} may keep {keys_max} keys", keys, keys_max)
+            raise _full(f"{name} may store {keys_max} keys", keys, keys_max)
         if bytes_max and size > max(bytes_max, usage.stored_bytes):
             raise _full(f"{name} may store {bytes_max} bytes", size, bytes_max, hint)
         reservation = self._reservation(name)
@@ -133,10 +138,10 @@ class Quotas:
     async def recount(self, application: KnownApplication) -> None:
         """Lower an application's usage to what it stores now, plus its writes in progress. Once per call."""
         name, usage = application.record.id, application.usage
-        own = self._reservation(name)
-        if own.has_recounted:
+        own_reservation = self._reservation(name)
+        if own_reservation.has_recounted:
             return
-        own.has_recounted = True
+        own_reservation.has_recounted = True
         try:
             async with asyncio.timeout(RECOUNT_S), self._counting:
                 overlapping = self._overlapping = [*self._reservations.values()]
@@ -145,8 +150,8 @@ class Quotas:
                     keys, size, _ = (await self._count()).get(name, (0, 0, 0))
                 finally:
                     self._overlapping = None
-        except (TimeoutError, GatewayError) as error:  # the last count decides
-            _log.debug("a quota was not recounted", extra={"reason": repr(error)})
+        except (TimeoutError, GatewayError) as error:  # fall back to the last count
+            _log.debug("quota recount failed", extra={"reason": repr(error)})
             return
         reserved = [reservation for reservation in overlapping if reservation.application == name]
         usage.keys = min(usage.keys, keys + sum(reservation.keys for reservation in reserved))
@@ -163,7 +168,9 @@ class Quotas:
         )
 
     def _size_of(self, key: str, application: str) -> int | None:
-        """What a key holds already of the same application; None: it is not its own."""
+        """Return the quota bytes of the entry at `key`, or None if it does not exist or belongs to another
+        application.
+        """
         encoded = key.encode()
         item = self._copy.get(encoded)
         details = None if item is None else self._copy.details(encoded, item)
@@ -173,7 +180,7 @@ class Quotas:
         return quota_bytes(encoded, size, details.labels)
 
     async def run(self) -> None:
-        """Count, until it is cancelled."""
+        """Recount the usage periodically until cancelled."""
         await self._copy.reach(0)
         revision = None
         while True:
@@ -183,17 +190,22 @@ class Quotas:
                 try:
                     async with self._counting:
                         await self._count_anew()
-                except StorageError as error:  # the index is made anew: what was counted last holds
-                    _log.warning("what applications store is not counted", extra={"reason": str(error)})
+                except StorageError as error:  # the index is being rebuilt: keep the last count
+                    _log.warning(
+                        "cannot count the storage usage of applications", extra={"reason": str(error)}
+                    )
                     revision = None
             await asyncio.sleep(COUNT_EVERY_S)
 
     async def _count_anew(self) -> None:
-        before = {one.record.id: (one.usage.keys, one.usage.stored_bytes) for one in self._directory}
-        found = await self._count()
+        before = {
+            known_application.record.id: (known_application.usage.keys, known_application.usage.stored_bytes)
+            for known_application in self._directory
+        }
+        usages = await self._count()
         for application in self._directory:
             name, usage = application.record.id, application.usage
-            keys, size, usage.content_bytes = found.get(name, (0, 0, 0))
+            keys, size, usage.content_bytes = usages.get(name, (0, 0, 0))
             keys_before, size_before = before.get(name, (0, 0))
             usage.keys = _corrected(usage.keys, counted=keys, before=keys_before)
             usage.stored_bytes = _corrected(usage.stored_bytes, counted=size, before=size_before)
@@ -201,15 +213,18 @@ class Quotas:
 
 
 def _corrected(assumed: int, *, counted: int, before: int) -> int:
-    """What was let through during a count may be in it or not: the nearest figure that fits both."""
+    """Return the value closest to `assumed` that is consistent with the count.
+
+    Writes admitted during the count may or may not be included in it.
+    """
     least, most = sorted((counted, counted + assumed - before))
     return min(max(assumed, least), most)
 
 
-def _full(text: str, found: int, expected: int, hint: str = "") -> Failure:
+def _full(text: str, actual: int, expected: int, hint: str = "") -> Failure:
     return Failure(
         REASON_FULL,
-        f"{text}, and has or would have {found}{hint}",
-        found=found,
-        expected=f"{expected} at most",
+        f"{text}, and has or would have {actual}{hint}",
+        found=actual,
+        expected=f"at most {expected}",
     )

@@ -1,4 +1,6 @@
-"""Says the same thing in the log at most once a minute, and then how often it happened."""
+"""Rate-limited logging: each kind of message is logged at most once a minute, with a count of
+those skipped.
+"""
 
 from __future__ import annotations
 
@@ -13,19 +15,19 @@ _REASONS_MAX: Final = 100
 
 
 class OnceAMinute:
-    """Which kinds of things were told of lately. Of too many kinds, the one that came first is forgotten."""
+    """Admits one event of each kind per minute. If there are too many kinds, the oldest is evicted."""
 
     def __init__(self, clock: Clock, *, kinds_max: int) -> None:
         self._clock: Final = clock
         self._kinds_max: Final = kinds_max
-        self._told: Final[dict[Hashable, tuple[int, int]]] = {}  # by kind: when, and how often since
+        self._told: Final[dict[Hashable, tuple[int, int]]] = {}  # kind → (last admitted, skipped since)
 
     def admit(self, kind: Hashable) -> int | None:
-        """None where this one is only counted. Else how many of its kind were only counted before it."""
+        """Return None if this event should be skipped, otherwise the number of its kind skipped before it."""
         now_ns = self._clock.monotonic_ns()
-        told_ns, skipped = self._told.get(kind, (None, 0))
-        if told_ns is not None and now_ns - told_ns < EVERY_NS:
-            self._told[kind] = told_ns, skipped + 1
+        admitted_ns, skipped = self._told.get(kind, (None, 0))
+        if admitted_ns is not None and now_ns - admitted_ns < EVERY_NS:
+            self._told[kind] = admitted_ns, skipped + 1
             return None
         if len(self._told) >= self._kinds_max:
             del self._told[next(iter(self._told))]
@@ -34,7 +36,7 @@ class OnceAMinute:
 
 
 class RareLog:
-    """Attempts of strangers fill no disk."""
+    """A rate-limited log message, so that attempts by unauthenticated clients cannot fill the disk."""
 
     def __init__(
         self, log: logging.Logger, message: str, clock: Clock, *, level: int = logging.WARNING
@@ -45,7 +47,10 @@ class RareLog:
         self._lately: Final = OnceAMinute(clock, kinds_max=_REASONS_MAX)
 
     def tell(self, reason: str, **more: str) -> None:
-        """`more`: of the one that is told."""
+        """Log the message unless `reason` was logged in the last minute.
+
+        `more` are extra fields for the log record.
+        """
         skipped = self._lately.admit(reason)
         if skipped is None:
             return

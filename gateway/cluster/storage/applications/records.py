@@ -1,4 +1,4 @@
-"""What the store keeps of an application: everything but its secrets."""
+"""The stored record of an application. Secrets are stored only as digests."""
 
 from __future__ import annotations
 
@@ -11,69 +11,72 @@ import msgspec
 
 from gateway.cluster.storage.entries import APPLICATIONS
 
-SECRET_PREFIX: Final = "gws_"  # noqa: S105 - by which people, and programs that look for secrets in texts, know one
-SECRETS_MAX: Final = 4  # old ones that hold for a while beside the new one
+SECRET_PREFIX: Final = "gws_"  # noqa: S105 - lets users and secret scanners recognise one
+SECRETS_MAX: Final = 4  # including old secrets that are still valid after a rotation
 
 
 class Secret(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One by which the application may ask for tokens."""
+    """A secret with which an application can request tokens."""
 
-    digest: str  # SHA-256: a secret has 256 random bits, so nobody guesses it from that
-    until_ms: int = 0  # wall clock; 0: as long as the application is there
+    digest: str  # SHA-256, which suffices because a secret has 256 random bits
+    until_ms: int = 0  # wall-clock expiry; 0 means never
 
 
 class Limits(msgspec.Struct, frozen=True, omit_defaults=True):
-    """0: as much as there is."""
+    """The quotas and rate limits of an application. 0 means no limit."""
 
-    stored_bytes_max: int = 0  # in values and objects that it wrote
-    keys_max: int = 0  # that it wrote
-    calls_per_s: int = 0  # at one gateway
-    bytes_per_s: int = 0  # as above, in both directions
+    stored_bytes_max: int = 0  # bytes in the values and objects that it wrote
+    keys_max: int = 0  # keys that it wrote
+    calls_per_s: int = 0  # per gateway
+    bytes_per_s: int = 0  # per gateway, in both directions
 
 
 class Application(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """One program, or one kind of them."""
+    """A client program, or a group of them, that may use the store."""
 
-    id: str  # its name
+    id: str  # the application's name
     rights: tuple[str, ...] = ()
-    secrets: tuple[Secret, ...] = ()  # none: revoked
-    generation: int = 1  # tokens of another one do not hold
+    secrets: tuple[Secret, ...] = ()  # empty if revoked
+    generation: int = 1  # tokens of any other generation are invalid
     limits: Limits = Limits()
-    until_ms: int = 0  # 0: for good
+    until_ms: int = 0  # expiry; 0 means never
     made_ms: int
     made_by: str
 
     @property
     def is_revoked(self) -> bool:
-        """Whether it gets in until it has a new secret."""
+        """Whether the application is locked out until it gets a new secret."""
         return not self.secrets
 
     def has_ended(self, now_ms: int) -> bool:
-        """Whether its time is over."""
+        """Return whether the application has expired."""
         return 0 < self.until_ms <= now_ms
 
     def has_secret(self, text: str, now_ms: int) -> bool:
-        """Whether that is one of its secrets. Takes the same time for a wrong one."""
+        """Return whether `text` is one of the application's valid secrets.
+
+        The comparison takes constant time.
+        """
         digest = digest_of(text)
         is_found = False
         for secret in self.secrets:
-            holds = secret.until_ms == 0 or secret.until_ms > now_ms
-            is_found |= hmac.compare_digest(secret.digest, digest) and holds
+            is_unexpired = secret.until_ms == 0 or secret.until_ms > now_ms
+            is_found |= hmac.compare_digest(secret.digest, digest) and is_unexpired
         return is_found
 
 
 def new_secret() -> str:
-    """To be shown once."""
+    """Generate a new secret, which is shown to the user only once."""
     return SECRET_PREFIX + secrets.token_urlsafe(32)
 
 
 def digest_of(secret: str) -> str:
-    """What is kept of it."""
+    """Return the SHA-256 digest under which `secret` is stored."""
     return hashlib.sha256(secret.encode(errors="replace")).hexdigest()
 
 
 def key_of(id_: str) -> bytes:
-    """Where the record is."""
+    """Return the store key of an application's record."""
     return APPLICATIONS + id_.encode(errors="replace")
 
 
@@ -82,5 +85,5 @@ _DECODER: Final = msgspec.json.Decoder(Application)
 
 
 def decode(data: bytes) -> Application:
-    """Raises one of `DECODE_ERRORS`."""
+    """Decode an application record. Raise one of `DECODE_ERRORS` if it is invalid."""
     return _DECODER.decode(data)

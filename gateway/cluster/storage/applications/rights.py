@@ -1,4 +1,4 @@
-"""What an application may do: verbs, each with a pattern of keys or tags."""
+"""The rights of an application: verbs, each with a pattern of keys or tags."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ READ_TAGS: Final = "read-tags"
 COMMAND: Final = "command"
 VERBS: Final = {
     READ: "keys and objects",
-    WRITE: "keys and objects, also deleting them",
+    WRITE: "keys and objects, including deletion",
     READ_TAGS: "values and history of tags, as DEVICE/TAG",
     COMMAND: "setting tags, as DEVICE/TAG",
 }
 
-# Limit (Storage platform): Rights of one application.
-# Beyond: The change is refused.
-RIGHTS_MAX: Final = 100  # of one application
-RIGHT_CHARACTERS_MAX: Final = 1100  # a key of 1024 bytes, and its verbs
+# Limit (Storage platform): Rights per application.
+# Beyond: The change is rejected.
+RIGHTS_MAX: Final = 100  # per application
+RIGHT_CHARACTERS_MAX: Final = 1100  # a key of 1024 bytes plus the verbs
 
 
 class WrongRight(GatewayError):
-    """A text that says no right."""
+    """The text of a right is invalid."""
 
 
 class Pattern:
-    """A name, in which each `*` stands for any text, also for none and for one with slashes."""
+    """A name pattern in which each `*` matches any text, including empty text and slashes."""
 
     __slots__ = ("_first", "_is_exact", "_last", "_middle")
 
@@ -41,35 +41,40 @@ class Pattern:
         self._middle: Final = tuple([part for part in rest[:-1] if part])
 
     def matches(self, name: str) -> bool:
-        """In time that grows with the name's length, whatever the pattern."""
+        """Return whether `name` matches.
+
+        The time depends on the name's length, with no backtracking for any pattern.
+        """
         if self._is_exact:
             return name == self._first
         if not name.startswith(self._first):
             return False
         if not self._last and not self._middle:
             return True
-        place, end = len(self._first), len(name) - len(self._last)
+        position, end = len(self._first), len(name) - len(self._last)
         for part in self._middle:
-            place = name.find(part, place, end)
-            if place < 0:
+            position = name.find(part, position, end)
+            if position < 0:
                 return False
-            place += len(part)
-        return place <= end and name.endswith(self._last)
+            position += len(part)
+        return position <= end and name.endswith(self._last)
 
     def reaches(self, first: str, end: str) -> bool:
-        """Whether it can match a name from `first` up to and without `end` (empty: to the last one)."""
+        """Return whether the pattern can match a name from `first` up to but excluding `end` (empty for no
+        bound).
+        """
         if self._is_exact:
             return first <= self._first and (not end or self._first < end)
         return (first <= self._first or first.startswith(self._first)) and (not end or self._first < end)
 
 
 class Rights:
-    """All that an application may do. Nothing is allowed that no right names."""
+    """All rights of one application. Anything that no right grants is denied."""
 
     __slots__ = ("_patterns",)
 
     def __init__(self, texts: Iterable[str]) -> None:
-        """As `--may` has them. Raises `WrongRight`."""
+        """Parse rights in the format of `--may`. Raise `WrongRight` if one is invalid."""
         self._patterns: Final[dict[str, tuple[Pattern, ...]]] = dict.fromkeys(VERBS, ())
         for text in texts:
             verbs, pattern = _parts_of(text)
@@ -77,44 +82,44 @@ class Rights:
                 self._patterns[verb] += (Pattern(pattern),)
 
     def may(self, verb: str, name: str) -> bool:
-        """Whether a key, or a tag as DEVICE/TAG, is among what the verb is allowed for."""
-        for pattern in self._patterns[verb]:  # noqa: SIM110 - half the time of `any`, in the way of every call
+        """Return whether `verb` is allowed for `name`, which is a key or a tag as DEVICE/TAG."""
+        for pattern in self._patterns[verb]:  # noqa: SIM110 - twice as fast as `any`; hot path
             if pattern.matches(name):
                 return True
         return False
 
     def may_any(self, verb: str) -> bool:
-        """Whether the verb is allowed for anything at all."""
+        """Return whether `verb` is allowed for at least one pattern."""
         return bool(self._patterns[verb])
 
     def may_within(self, verb: str, first: str, end: str) -> bool:
-        """Whether the verb can be allowed for a name from `first` up to and without `end`."""
+        """Return whether `verb` may be allowed for some name from `first` up to but excluding `end`."""
         return any(pattern.reaches(first, end) for pattern in self._patterns[verb])
 
 
 def _parts_of(text: str) -> tuple[list[str], str]:
-    """Verbs and pattern of `read,write recipes/*`."""
-    words, _, pattern = text.strip().partition(" ")
+    """Split a right such as `read,write recipes/*` into its verbs and pattern."""
+    verb_list, _, pattern = text.strip().partition(" ")
     pattern = pattern.strip()
-    verbs = [word for word in words.split(",") if word]
+    verbs = [part for part in verb_list.split(",") if part]
     for verb in verbs:
         if verb not in VERBS:
             raise WrongRight(f"found the verb {verb!r:.50} in {text!r:.100}, expected {', '.join(VERBS)}")
     if not verbs or not pattern:
         raise WrongRight(f"found {text!r:.100}, expected verbs and a pattern, such as 'read,write recipes/*'")
     if len(text) > RIGHT_CHARACTERS_MAX:
-        raise WrongRight(f"found a right of {len(text)} characters, expected {RIGHT_CHARACTERS_MAX} at most")
+        raise WrongRight(f"found a right of {len(text)} characters, expected at most {RIGHT_CHARACTERS_MAX}")
     if not pattern.isprintable():
         raise WrongRight(f"found {pattern!r:.100}, expected a pattern without control characters")
     return verbs, pattern
 
 
 def checked(texts: Iterable[str]) -> tuple[str, ...]:
-    """Rights as they are kept, each once. Raises `WrongRight`."""
-    found: dict[str, None] = {}
+    """Validate and normalise rights, and remove duplicates. Raise `WrongRight` if one is invalid."""
+    unique: dict[str, None] = {}
     for text in texts:
         verbs, pattern = _parts_of(text)
-        found[f"{','.join(dict.fromkeys(verbs))} {pattern}"] = None
-    if len(found) > RIGHTS_MAX:
-        raise WrongRight(f"found {len(found)} rights, expected {RIGHTS_MAX} at most")
-    return tuple(found)
+        unique[f"{','.join(dict.fromkeys(verbs))} {pattern}"] = None
+    if len(unique) > RIGHTS_MAX:
+        raise WrongRight(f"found {len(unique)} rights, expected at most {RIGHTS_MAX}")
+    return tuple(unique)

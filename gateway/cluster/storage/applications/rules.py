@@ -1,4 +1,4 @@
-"""Which rights each method needs. A method without a line here is denied to everybody."""
+"""The rights that each gRPC method requires. A method that is not listed here is always denied."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from typing import Any, Final, TypeAlias
 from gateway.cluster.storage.applications.rights import COMMAND, READ, READ_TAGS, WRITE, Rights
 
 Rule: TypeAlias = Callable[[Any, Rights], str]
-"""Request → what of it is not allowed, for people; empty where all is."""
+"""A function that returns a description of the denied part of a request, or an empty string if
+it is allowed.
+"""
 
-_END: Final = "\U0010ffff"  # behind every key that begins with what stands before it
+_END: Final = "\U0010ffff"  # appended to a prefix, sorts after every key with that prefix
 
 
 def _needs(verb: str, names: Iterable[str], rights: Rights) -> str:
@@ -21,7 +23,7 @@ def _needs(verb: str, names: Iterable[str], rights: Rights) -> str:
 
 
 def _needs_any(*verbs: str) -> Rule:
-    """For what touches no key yet."""
+    """Return a rule that requires any right for one of `verbs`, for methods that name no key."""
 
     def rule(_request: Any, rights: Rights) -> str:
         return "" if any(map(rights.may_any, verbs)) else f"{' or '.join(verbs)} anything"
@@ -38,9 +40,10 @@ def _writes(request: Any, rights: Rights) -> str:
 
 
 def _range(range_: Any, rights: Rights) -> str:
-    """Somewhere in it must be something to read: else an empty answer would say that nothing is there.
+    """Require that some key in the range is readable, or an empty response would imply that the range is
+    empty.
 
-    Of what is found, only keys that the application may read are shown.
+    The results are then filtered to the keys that the application may read.
     """
     kind = range_.WhichOneof("range")
     if kind == "bounds":
@@ -57,13 +60,15 @@ def _watch(request: Any, rights: Rights) -> str:
 
 
 def _transact(request: Any, rights: Rights) -> str:
-    """Whether a condition holds tells what is there: that is reading."""
+    """Check a transaction. Its conditions reveal the state of their keys, so they need the read right."""
     written = [
         operation.write.key if operation.WhichOneof("kind") == "write" else operation.delete
         for operations in (request.then, request.otherwise)
         for operation in operations
     ]
-    return _needs(READ, [one.key for one in request.conditions], rights) or _needs(WRITE, written, rights)
+    return _needs(READ, [condition.key for condition in request.conditions], rights) or _needs(
+        WRITE, written, rights
+    )
 
 
 def _tags(verb: str) -> Rule:
@@ -79,7 +84,7 @@ RULES: Final[dict[str, Rule]] = {
     f"{_STORAGE}ReadMany": lambda request, rights: _needs(READ, request.keys, rights),
     f"{_STORAGE}Write": lambda request, rights: _needs(WRITE, (request.write.key,), rights),
     f"{_STORAGE}WriteMany": _writes,
-    f"{_STORAGE}WriteEach": _needs_any(WRITE),  # each is judged as a Write
+    f"{_STORAGE}WriteEach": _needs_any(WRITE),  # each write is then authorised as a Write
     f"{_STORAGE}Delete": lambda request, rights: _needs(WRITE, (request.key,), rights),
     f"{_STORAGE}DeleteMany": lambda request, rights: _needs(WRITE, request.keys, rights),
     f"{_STORAGE}List": lambda request, rights: _range(request.range, rights),
@@ -88,13 +93,13 @@ RULES: Final[dict[str, Rule]] = {
     f"{_STORAGE}Transact": _transact,
     f"{_STORAGE}OpenSession": _needs_any(WRITE),
     f"{_STORAGE}GrantLease": _needs_any(WRITE),
-    f"{_STORAGE}RenewLeases": _needs_any(WRITE),  # one's own: see `gateway.cluster.storage.leases`
+    f"{_STORAGE}RenewLeases": _needs_any(WRITE),  # own leases only: see `gateway.cluster.storage.leases`
     f"{_STORAGE}RevokeLeases": _needs_any(WRITE),  # as above
     f"{_OBJECTS}PutChunks": _needs_any(WRITE),
     f"{_OBJECTS}Commit": lambda request, rights: _needs(WRITE, (request.key,), rights),
     f"{_OBJECTS}Download": lambda request, rights: _needs(READ, (request.address.key,), rights),
     f"{_OBJECTS}ListVersions": _read,
-    f"{_GATEWAY}ListTags": _needs_any(READ_TAGS),  # shows only those that the application may read
+    f"{_GATEWAY}ListTags": _needs_any(READ_TAGS),  # lists only the tags that the application may read
     f"{_GATEWAY}ReadTags": _tags(READ_TAGS),
     f"{_GATEWAY}SubscribeTags": _needs_any(READ_TAGS),  # as ListTags
     f"{_GATEWAY}ReadHistory": _tags(READ_TAGS),
@@ -107,4 +112,7 @@ CHANGING: Final = frozenset(
         *("OpenSession", "GrantLease", "RenewLeases", "RevokeLeases"),
     )
 ) | {f"{_OBJECTS}Commit", f"{_GATEWAY}Command"}
-"""Their answers say what was done, also to an application that was revoked meanwhile."""
+"""Methods that make changes.
+
+Their responses are delivered even if the application was revoked during the call.
+"""

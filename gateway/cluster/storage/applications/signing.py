@@ -1,7 +1,7 @@
-"""By which keys this process signs tokens, and how the others know them.
+"""The keys with which this process signs tokens, and their publication to the other members.
 
-The secret key never leaves the memory of its process. The public one is in the store before the first token
-is signed by it, and stays until the last one has ended.
+The private key never leaves the process's memory. The public key is stored before the first token is signed
+with it, and stays until the last such token has expired.
 """
 
 from __future__ import annotations
@@ -27,20 +27,20 @@ from gateway.core.jwt import base64url, decode_base64url
 
 PREFIX: Final = KEYS + b"tokens/"
 RENEW_AFTER_MS: Final = 12 * 3_600_000
-SIGNS_FOR_MS: Final = 24 * 3_600_000  # a store without a majority has this long less that to come back
-SETTLES_MS: Final = 10_000  # in which other members hear of a new key: the one before signs meanwhile
+SIGNS_FOR_MS: Final = 24 * 3_600_000  # the time beyond RENEW_AFTER_MS covers an outage of the store
+SETTLES_MS: Final = 10_000  # time for a new key to reach other members; the old key signs meanwhile
 _OVERLAP_MS: Final = (LIFE_S + 2 * CLOCK_WRONG_S) * 1000
-_CLEARED_MAX: Final = 100  # ended keys of others, at a time
+_CLEARED_MAX: Final = 100  # expired keys deleted per publication
 
 
 class PublishedKey(msgspec.Struct, frozen=True):
-    """A public key with which anybody can check tokens."""
+    """A public key for verifying tokens."""
 
     x: str  # base64url of 32 bytes (RFC 8037 §2)
-    until_ms: int  # wall clock
+    until_ms: int  # wall-clock expiry
 
     def public(self) -> Ed25519PublicKey:
-        """Raises `ValueError`."""
+        """Return the Ed25519 public key. Raise `ValueError` if it is invalid."""
         return Ed25519PublicKey.from_public_bytes(decode_base64url(self.x))
 
 
@@ -48,12 +48,12 @@ _KEY: Final = msgspec.json.Decoder(PublishedKey)
 
 
 def decode_key(data: bytes) -> PublishedKey:
-    """Raises one of `DECODE_ERRORS`."""
+    """Decode a published key. Raise one of `DECODE_ERRORS` if it is invalid."""
     return _KEY.decode(data)
 
 
 class SigningKey(msgspec.Struct, frozen=True):
-    """The one in use."""
+    """A private key for signing tokens."""
 
     id: str
     key: Ed25519PrivateKey
@@ -61,10 +61,16 @@ class SigningKey(msgspec.Struct, frozen=True):
 
 
 class SigningKeys:
-    """Makes another key in time. Ask once at the start, so that the first one is known everywhere soon."""
+    """Rotates the signing key before it expires.
+
+    Call `current` at startup, so that the first key is published early.
+    """
 
     def __init__(self, engine: Engine, clock: Clock, *, published: Callable[[bytes, bytes], None]) -> None:
-        """`published(key, value)`: what the store has of a new one, which this process knows at once."""
+        """Initialise the keys.
+
+        `published(key, value)` receives each new store entry, so this process has it at once.
+        """
         self._published: Final = published
         self._engine: Final = engine
         self._clock: Final = clock
@@ -73,7 +79,10 @@ class SigningKeys:
         self._lock: Final = asyncio.Lock()
 
     async def current(self) -> SigningKey:
-        """By which to sign now. Raises `GatewayError` where there is none, and none can be published."""
+        """Return the key to sign with now.
+
+        Raise `GatewayError` if there is none and none can be published.
+        """
         async with self._lock:
             now_ms = self._clock.wall_ns() // 1_000_000
             if self._next is not None and _age_ms(self._next, now_ms) >= SETTLES_MS:
@@ -85,7 +94,7 @@ class SigningKeys:
                 self._current = current = self._next or await self._publish(now_ms)
                 self._next = None
             elif self._next is None and _age_ms(current, now_ms) >= RENEW_AFTER_MS:
-                with contextlib.suppress(GatewayError):  # there is time, and each token tries again
+                with contextlib.suppress(GatewayError):  # not urgent, and the next token retries
                     self._next = await self._publish(now_ms)
             return current
 
@@ -103,12 +112,15 @@ class SigningKeys:
         return SigningKey(key_id, key, now_ms)
 
     async def _ended(self, now_ms: int) -> list[bytes]:
-        found = await self._engine.look(PREFIX, end_of(PREFIX))
-        return [held.key for held in found.held if _has_ended(held.value, now_ms)][:_CLEARED_MAX]
+        result = await self._engine.look(PREFIX, end_of(PREFIX))
+        return [stored.key for stored in result.held if _has_ended(stored.value, now_ms)][:_CLEARED_MAX]
 
 
 def _age_ms(key: SigningKey, now_ms: int) -> int:
-    """After a clock was set back far, a key counts as ended: others may clear it away."""
+    """Return the key's age.
+
+    After a large backward clock step it counts as expired, as others may have deleted it.
+    """
     age_ms = now_ms - key.made_ms
     return age_ms if age_ms > -SETTLES_MS else SIGNS_FOR_MS
 
@@ -121,7 +133,7 @@ def _has_ended(data: bytes, now_ms: int) -> bool:
 
 
 def key_set(keys: dict[str, PublishedKey], now_ms: int) -> bytes:
-    """As JSON Web Key Set (RFC 7517 §5, RFC 8037 §2)."""
+    """Return the unexpired keys as a JSON Web Key Set (RFC 7517 §5, RFC 8037 §2)."""
     return msgspec.json.encode(
         {
             "keys": [

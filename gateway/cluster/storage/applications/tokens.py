@@ -1,6 +1,6 @@
 """Access tokens: JSON Web Tokens (RFC 7519) signed with Ed25519 (RFC 8037). No I/O.
 
-There is one algorithm, and nothing in a token chooses another one.
+There is only one algorithm, and a token cannot select another.
 """
 
 from __future__ import annotations
@@ -18,24 +18,27 @@ from gateway.core.jwt import MalformedTokenError, UnverifiedToken, encode_token
 ALGORITHM: Final = "EdDSA"
 LIFE_S: Final = 600
 TOKEN_CHARACTERS_MAX: Final = 2048
-CLOCK_WRONG_S: Final = 30  # so far the clocks of two members may differ
+CLOCK_WRONG_S: Final = 30  # tolerated clock skew between members
 _TYPES: Final = frozenset({"JWT", "at+jwt"})  # RFC 9068 §2.1
 
 
 class WrongToken(Exception):
-    """Why it does not hold: for the log, never for who sent it. The same text for the same fault."""
+    """A token is invalid.
+
+    The message is constant for each cause, and is only logged, never sent to the client.
+    """
 
 
 class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a token says (RFC 7519 §4.1)."""
+    """The claims of a token (RFC 7519 §4.1)."""
 
     iss: str
-    sub: str  # id of the application
+    sub: str  # the application's ID
     aud: str | list[str]
     iat: float
     exp: float
     nbf: float | None = None
-    gen: int  # generation of its record
+    gen: int  # generation of the application's record
 
 
 class _Header(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -63,30 +66,30 @@ def check(
     try:
         claims = _signed_claims(UnverifiedToken(token, characters_max=TOKEN_CHARACTERS_MAX), key_of)
     except MalformedTokenError:
-        raise WrongToken("it is no JSON Web Token") from None
+        raise WrongToken("not a JSON Web Token") from None
     if audience not in ([claims.aud] if isinstance(claims.aud, str) else claims.aud):
-        raise WrongToken("it is for somebody else")
+        raise WrongToken("wrong audience")
     if max(claims.iat, claims.nbf or 0) > now_s + CLOCK_WRONG_S:
-        raise WrongToken("it is from the future")
+        raise WrongToken("token is not valid yet")
     if claims.exp <= now_s:
-        raise WrongToken("it has ended")
+        raise WrongToken("token has expired")
     if claims.exp > claims.iat + LIFE_S:
-        raise WrongToken(f"it holds longer than {LIFE_S} s")
+        raise WrongToken(f"token lifetime exceeds {LIFE_S} s")
     return claims
 
 
 def _signed_claims(token: UnverifiedToken, key_of: Callable[[str], Ed25519PublicKey | None]) -> Claims:
     key = key_of(_header_of(token).kid)
     if key is None:
-        raise WrongToken("its key is not known")
+        raise WrongToken("unknown signing key")
     try:
         key.verify(token.signature, token.signing_input)
     except InvalidSignature:
-        raise WrongToken("its signature is wrong") from None
+        raise WrongToken("invalid signature") from None
     try:
         return _CLAIMS.decode(token.claims)
     except DECODE_ERRORS:
-        raise WrongToken("it lacks what our tokens say") from None
+        raise WrongToken("missing or invalid claims") from None
 
 
 def _header_of(token: UnverifiedToken) -> _Header:
@@ -95,9 +98,9 @@ def _header_of(token: UnverifiedToken) -> _Header:
     except DECODE_ERRORS:
         raise MalformedTokenError from None
     if header.alg.lower() == "none":
-        raise WrongToken("it is not signed")
+        raise WrongToken("token is not signed")
     if header.alg != ALGORITHM:
-        raise WrongToken("it is signed with another algorithm")
+        raise WrongToken("unsupported signature algorithm")
     if header.crit is not None or header.typ not in _TYPES:  # RFC 7515 §4.1.11
-        raise WrongToken("it is of another kind")
+        raise WrongToken("unsupported token type or critical header")
     return header
