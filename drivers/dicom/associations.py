@@ -1,4 +1,4 @@
-"""The listener policy for DICOM: silent callers make room, and an association is never closed for another."""
+"""The DICOM listener policy: idle connections may be evicted for new ones, but associations never are."""
 
 from __future__ import annotations
 
@@ -10,18 +10,21 @@ from typing import Final
 from gateway.core.admission import ConnectionTable, Phase
 from gateway.core.components import ListenerLoad
 
-SILENT_NS: Final = 500_000_000  # a modality sends its request at once; until then its place is safe
-OWN_SILENT_NS: Final = 5_000_000_000  # against its own host, whose burst gets a proper rejection instead
+SILENT_NS: Final = 500_000_000  # a modality sends its request immediately; no eviction before this time
+# longer for callers from the same host, so that a burst is properly rejected
+OWN_SILENT_NS: Final = 5_000_000_000
 
 
 class Associations:
-    """The callers of one source, by number: those being greeted and those that the DICOM process serves."""
+    """The connections of one source, by number: those in the handshake and those served by the
+    DICOM process.
+    """
 
     def __init__(self, associations_max: int, *, per_caller: int) -> None:
         self._table: Final[ConnectionTable[int]] = ConnectionTable(
             associations_max, peer_connections_max=per_caller
         )
-        self._silent: Final[dict[int, tuple[socket.socket, str, int]]] = {}  # socket, host, time of the call
+        self._silent: Final[dict[int, tuple[socket.socket, str, int]]] = {}  # (socket, host, connect time)
         self._handed_over: Final[set[int]] = set()
 
     def __len__(self) -> int:
@@ -31,17 +34,20 @@ class Associations:
         return number in self._table
 
     def load(self) -> ListenerLoad:
-        """Return how full the source is."""
+        """Return the listener's current load."""
         return self._table.load()
 
     def admit(self, number: int, caller: socket.socket, host: str, now_ns: int) -> bool:
-        """Return whether there is room for a caller. A silent one may be disconnected for it."""
-        for one, (_socket, its_host, called_ns) in self._silent.items():
+        """Admit a caller if there is capacity and return whether it was admitted.
+
+        May evict an idle connection.
+        """
+        for idle_number, (_socket, its_host, called_ns) in self._silent.items():
             is_silent = now_ns - called_ns >= (OWN_SILENT_NS if its_host == host else SILENT_NS)
-            self._table.update(one, Phase.IDLE if is_silent else Phase.ANSWERING, called_ns)
+            self._table.update(idle_number, Phase.IDLE if is_silent else Phase.ANSWERING, called_ns)
         decision = self._table.admit(number, host, now_ns)
         if decision.evicted is not None:
-            with contextlib.suppress(OSError):  # it has hung up already
+            with contextlib.suppress(OSError):  # already disconnected
                 self._silent.pop(decision.evicted)[0].shutdown(socket.SHUT_RDWR)
         if not decision.refusal:
             self._silent[number] = caller, host, now_ns
@@ -50,7 +56,7 @@ class Associations:
 
     @contextlib.contextmanager
     def greeting(self, number: int) -> Iterator[None]:
-        """Release the caller's place at the end of the block, unless it was handed over."""
+        """Release the caller's slot at the end of the block, unless it was handed over."""
         try:
             yield
         finally:
@@ -59,21 +65,24 @@ class Associations:
                 self._table.remove(number)
 
     def heard(self, number: int, now_ns: int) -> bool:
-        """Protect a caller whose request has arrived. Return False if it was evicted meanwhile."""
+        """Protect a caller from eviction once its request has arrived.
+
+        Return False if it was already evicted.
+        """
         self._silent.pop(number, None)
         self._table.update(number, Phase.ANSWERING, now_ns)
         return number in self._table
 
     def hand_over(self, number: int) -> None:
-        """Keep the caller's place until `end`."""
+        """Keep the caller's slot until `end` is called."""
         self._handed_over.add(number)
 
     def end(self, number: int) -> None:
-        """Release the place of an association that has ended."""
+        """Release the slot of an association that has ended."""
         self._handed_over.discard(number)
         self._table.remove(number)
 
     def end_all(self) -> None:
-        """Release the places of all associations: their process has ended."""
+        """Release the slots of all associations, because their process has ended."""
         for number in list(self._handed_over):
             self.end(number)

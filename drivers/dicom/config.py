@@ -1,4 +1,4 @@
-"""What users write of DICOM: where images come in, and where they go."""
+"""The configuration models of DICOM sources and destinations."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from gateway.config.tls_keys import TlsKeys
 from gateway.config.values import Duration, Host, HostPort, fault
 from gateway.core.errors import Problem
 
-PORT: Final = 11112  # IANA dicom; 104 needs the rights of root
+PORT: Final = 11112  # registered with IANA; port 104 requires root
 TYPE: Final = "dicom"
 
 
 def _title(value: object) -> object:
-    """PS3.5, 6.2: AE."""
+    """Validate an AE title (PS3.5, 6.2)."""
     text = value.strip() if isinstance(value, str) else ""
     if not text or len(text) > 16 or not text.isascii() or not text.isprintable() or "\\" in text:
         raise fault(shown(value), "an AE title of at most 16 characters, such as CT1")
@@ -36,7 +36,7 @@ Title = Annotated[str, BeforeValidator(_title)]
 
 
 def _place(value: object) -> Network | str:
-    """A name in a certificate ends with letters, and an address does not."""
+    """Parse a caller's network or certificate name. The last label of a name starts with a letter."""
     if isinstance(value, str) and _NAME.fullmatch(value):
         return value
     return read_network(value)
@@ -56,63 +56,70 @@ Keyword = Annotated[str, BeforeValidator(_keyword)]
 
 
 class DicomSource(TlsKeys, SourceModel):
-    """Images and other objects that modalities and archives send (C-STORE), and answers to their C-ECHO."""
+    """A source that receives images and other objects from modalities and archives (C-STORE) and responds to
+    C-ECHO.
+    """
 
     needed: ClassVar[tuple[str, ...]] = ("ca", "cert", "key_file")
 
-    driver: Literal["dicom"] = Field(description="The kind of the source.")
+    driver: Literal["dicom"] = Field(description="The driver of the source.")
     type: Literal["dicom"] = Field(TYPE, description="Always dicom.")
     listen: Annotated[HostPort, Host(default_port=PORT, port_low=0)] = Field(
-        description=f"Address and port to listen on: `0.0.0.0` for all; without a port {PORT}."
+        description="Address and port to listen on; `0.0.0.0` for all interfaces. The default port "
+        f"is {PORT}."
     )
     title: Title | None = Field(
-        None, description="AE title by which the gateway is called. Default: any title will do."
+        None, description="The gateway's called AE title. Default: any title is accepted."
     )
     callers: dict[Title, list[Place]] = Field(
         default_factory=dict,
-        description="Who may send: AE titles with the networks from which they call, `{CT1: [10.0.3.7]}`, or "
-        "with DNS names in their certificates, `{CT1: [ct1.clinic.example]}`. Default: anybody.",
+        description="Allowed senders: AE titles with their networks, `{CT1: [10.0.3.7]}`, or with the DNS "
+        "names in their certificates, `{CT1: [ct1.clinic.example]}`. Default: all senders.",
     )
     # Limit (DICOM): Associations at a source.
     # Beyond: The association is rejected as transient.
     # Key: `associations` of the source
-    associations: int = Field(20, ge=1, le=256, description="Most callers at once.")
-    # Limit (DICOM): Associations of one address.
+    associations: int = Field(20, ge=1, le=256, description="Maximum number of concurrent associations.")
+    # Limit (DICOM): Associations from one address.
     # Beyond: The new connection is refused.
     # Key: `per_caller` of the source
     per_caller: int = Field(
-        5, ge=1, le=256, description="Most associations of one address, so that none shuts out the others."
+        5,
+        ge=1,
+        le=256,
+        description="Maximum number of associations from one address, so that no caller can lock out "
+        "the others.",
     )
     query: dict[Title, list[Place]] = Field(
         default_factory=dict,
-        description="Who may search and fetch objects that are still there (C-FIND, C-GET, C-MOVE), as "
-        "`callers`. Default: nobody.",
+        description="Callers that may query and retrieve stored objects (C-FIND, C-GET, C-MOVE), in the "
+        "format of `callers`. Default: none.",
     )
     move_to: dict[Title, Annotated[HostPort, Host(default_port=PORT)]] = Field(
         default_factory=dict,
-        description="Where C-MOVE may send objects: AE titles with their addresses. Default: nowhere.",
+        description="Allowed C-MOVE destinations: AE titles with their addresses. Default: none.",
     )
     report_to: dict[Title, Annotated[HostPort, Host(default_port=PORT)]] = Field(
         default_factory=dict,
-        description="Where storage commitment reports go after a modality has closed its association: AE "
-        "titles with their addresses.",
+        description="Where to send storage commitment reports after a modality has closed its association: "
+        "AE titles with their addresses.",
     )
     commit_within_ns: Annotated[int, Duration("1s", "7d")] = Field(
         "1h",
         validate_default=True,
         alias="commit_within",
-        description="How long an archive may take to commit, before modalities get a failure report.",
+        description="Time allowed for an archive to commit before modalities get a failure report.",
     )
     worklist: dict[Title, list[Place]] = Field(
         default_factory=dict,
-        description="Modalities that may ask for the worklist and report what they perform, as `callers`. "
-        "Default: none.",
+        description="Modalities that may query the worklist and report performed procedure steps, in the "
+        "format of `callers`. Default: none.",
     )
     timeout_ns: Annotated[int, Duration("1s", "1h")] = Field(
         "60s",
         validate_default=True,
         alias="timeout",
-        description="An association is ended after this time without data.",
+        description="Idle timeout: an association is closed after this time without data.",
     )
 
     def place(self) -> str | None:
@@ -123,89 +130,100 @@ class DicomSource(TlsKeys, SourceModel):
         if lack := lacking("pynetdicom", package="pynetdicom", extra="dicom"):
             yield Problem(("driver",), *lack)
         if self.move_to and not self.query:
-            yield Problem(("move_to",), "move_to without query", "query: who may have objects sent there")
+            yield Problem(
+                ("move_to",), "move_to without query", "query: with the callers that may use C-MOVE"
+            )
         for key in ("callers", "query", "worklist") if self.transport == "tcp" else ():
-            for title, places in getattr(self, key).items():
-                if names := [one for one in places if isinstance(one, str)]:
-                    yield Problem((key, title), f"{names[0]}, a name in a certificate", "transport: tls")
+            for title, origins in getattr(self, key).items():
+                if names := [origin for origin in origins if isinstance(origin, str)]:
+                    yield Problem((key, title), f"the certificate name {names[0]}", "transport: tls")
 
 
 class WorklistKeys(Model):
-    """How orders become entries of the worklist."""
+    """Settings for turning orders into worklist entries."""
 
     keep_ns: Annotated[int, Duration("1h")] = Field(
         "7d",
         validate_default=True,
         alias="keep",
-        description="How long an entry stays after its day, or after the last message about it if that is "
-        "later.",
+        description="How long an entry is kept after its scheduled day, or after the last message about it "
+        "if that is later.",
     )
     places: dict[Keyword, Texts] = Field(
         default_factory=dict,
-        description="Where orders of this site have an attribute: `{ScheduledStationAETitle: ZPS-3}`. With "
-        "several places, the first that has a value is used.",
+        description="Site-specific field paths of attributes in the orders: `{ScheduledStationAETitle: "
+        "ZPS-3}`. If several paths are given, the first that has a value is used.",
     )
 
 
 class FetchKeys(Model):
-    """Which studies are fetched, and who gets them."""
+    """Settings for which studies are fetched and where they are sent."""
 
     move_to: Title | None = Field(
         None,
-        description="AE title to which the archive sends them (C-MOVE), as the archive knows it. Default: "
-        "they come to the gateway's own DICOM source (C-GET).",
+        description="AE title, as configured in the archive, to which it sends the studies (C-MOVE). "
+        "Default: they are retrieved into the gateway's own DICOM source (C-GET).",
     )
-    studies: int = Field(3, ge=1, le=1000, description="Most studies for one request: the newest.")
+    studies: int = Field(
+        3, ge=1, le=1000, description="Maximum number of studies per request. The newest are fetched."
+    )
     modalities: Texts = Field(
         (), description="Only studies with one of these modalities: `[CT, MR]`. Default: all."
     )
 
 
 class DicomDestination(TlsKeys, DestinationModel):
-    """An archive that gets every object until it has confirmed it, or the worklist, which gets orders."""
+    """An archive, to which each object is sent until it is confirmed, or the worklist, which
+    receives orders.
+    """
 
-    driver: Literal["dicom"] = Field(description="The kind of the destination.")
+    driver: Literal["dicom"] = Field(description="The driver of the destination.")
     host: Annotated[HostPort, Host(default_port=PORT)] = Field(  # type: ignore[assignment]  # see `problems`
-        None, description=f"Address of the archive; without a port {PORT}. Needed without `worklist`."
+        None,
+        description=f"Address of the archive. The default port is {PORT}. Required unless `worklist` is set.",
     )
     title: Title = Field(  # type: ignore[assignment]  # as above
-        None, description="AE title of the archive. Needed without `worklist`."
+        None, description="AE title of the archive. Required unless `worklist` is set."
     )
-    calling: Title = Field("GATEWAY", description="AE title of the gateway, as the archive knows it.")
+    calling: Title = Field(
+        "GATEWAY", description="The gateway's calling AE title, as configured in the archive."
+    )
     timeout_ns: Annotated[int, Duration("1s", "1h")] = Field(
         "60s",
         validate_default=True,
         alias="timeout",
-        description="Longest wait for an answer, or for the archive to read on.",
+        description="Timeout for a response, and for the archive to accept more data.",
     )
     commit: bool = Field(
         False,
-        description="An object waits until the archive has also committed to keep it (storage commitment).",
+        description="Keep each object queued until the archive has also committed to storing it (storage "
+        "commitment).",
     )
     commit_within_ns: Annotated[int, Duration("1s", "30d")] = Field(
         "1d",
         validate_default=True,
         alias="commit_within",
-        description="How long the archive may take to commit, before it gets the object again.",
+        description="Time allowed for the archive to commit before the object is resent.",
     )
     deidentify: bool = Field(
         False,
-        description="Objects are de-identified (PS3.15, basic profile). Those that cannot be are refused.",
+        description="De-identify objects (PS3.15, basic profile). Objects that cannot be de-identified are "
+        "rejected.",
     )
     procedure_steps: bool = Field(
         False,
-        description="It gets the performed procedure steps that modalities report (N-CREATE, N-SET), and no "
-        "images.",
+        description="Send the performed procedure steps that modalities report (N-CREATE, N-SET) instead "
+        "of images.",
     )
     fetch: FetchKeys | None = Field(
         None,
-        description="For each new order (HL7 v2) that comes here, earlier studies of the patient are fetched "
-        "from this archive. `{}` will do. Nothing is sent.",
+        description="For each new order (HL7 v2) routed here, fetch the patient's prior studies from this "
+        "archive instead of sending anything. Use `{}` for the defaults.",
     )
     worklist: WorklistKeys | None = Field(
         None,
-        description="Orders (HL7 v2) that come here are entered in the gateway's worklist, which sources of "
-        "this driver show to modalities. `{}` will do. Nothing is sent.",
+        description="Enter orders (HL7 v2) routed here in the gateway's worklist, which DICOM sources serve "
+        "to modalities, instead of sending anything. Use `{}` for the defaults.",
     )
 
     def place(self) -> str | None:
@@ -223,32 +241,40 @@ class DicomDestination(TlsKeys, DestinationModel):
         return {"SOPClassUID": (PROCEDURE_STEP if self.procedure_steps else f"!{PROCEDURE_STEP}",)}
 
     def order_places(self) -> Iterable[tuple[tuple[str, ...], str]]:
-        """As `DestinationModel.order_places`."""
-        places = {} if self.worklist is None else self.worklist.places
-        return [(("worklist", "places", name), place) for name, texts in places.items() for place in texts]
+        """Return the configured order field paths with their keys. See `DestinationModel.order_places`."""
+        paths = {} if self.worklist is None else self.worklist.places
+        return [(("worklist", "places", name), path) for name, texts in paths.items() for path in texts]
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if lack := lacking("pynetdicom", package="pynetdicom", extra="dicom"):
             yield Problem(("driver",), *lack)
-        given = [name for name in ("host", "title") if getattr(self, name) is not None]
+        present = [name for name in ("host", "title") if getattr(self, name) is not None]
         if self.worklist is None:
-            for name in [one for one in ("host", "title") if one not in given]:
-                yield Problem((), f"no {name}", f"{name}: of the archive, or worklist: {{}} for orders")
+            for name in [key for key in ("host", "title") if key not in present]:
+                yield Problem((), f"no {name}", f"the archive's {name}, or worklist: {{}} for orders")
         kinds = {
             "worklist": self.worklist,
             "fetch": self.fetch,
             "procedure_steps": self.procedure_steps or None,
         }
-        others = [name for name, found in kinds.items() if found is not None]
+        others = [name for name, setting in kinds.items() if setting is not None]
         for name in others[1:]:
-            yield Problem((name,), f"{name} together with {others[0]}", "one of them: use two destinations")
+            yield Problem(
+                (name,), f"{name} together with {others[0]}", "only one of them: use two destinations"
+            )
         for name in ("commit", "deidentify"):
             if others and getattr(self, name):
-                yield Problem((name,), f"{name} together with {others[0]}", "one of them: it gets no images")
-        for name in given if self.worklist is not None else ():
+                yield Problem(
+                    (name,),
+                    f"{name} together with {others[0]}",
+                    "only one of them: this destination receives no images",
+                )
+        for name in present if self.worklist is not None else ():
             yield Problem(
-                (name,), f"{name} together with worklist", "one of them: the worklist is in the gateway"
+                (name,),
+                f"{name} together with worklist",
+                "only one of them: the worklist is local to the gateway",
             )
 
 

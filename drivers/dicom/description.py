@@ -1,4 +1,4 @@
-"""All attributes of an object, for people. A process that ends with it knows their 5,000 names."""
+"""Lists an object's attributes for display. A short-lived child process holds the 5,000 attribute names."""
 
 from __future__ import annotations
 
@@ -15,18 +15,23 @@ TIMEOUT_S: Final = 30
 
 
 def described(data: bytes) -> Sequence[ShownPart]:
-    """Of a file that may end early. Blocks for about a second. Raises ValueError, for people."""
+    """Return the attributes of a possibly truncated DICOM file.
+
+    Blocks for about a second. Raises ValueError with a user-facing message.
+    """
     try:
-        done = subprocess.run(  # noqa: S603 - our own module
+        result = subprocess.run(  # noqa: S603 - our own module
             python_command("-m", "drivers.dicom.child.describing"),
             input=data,
             stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,  # it may quote what it cannot read
+            stderr=subprocess.DEVNULL,  # error output may quote the file's content
             timeout=TIMEOUT_S,
             check=False,
         )
     except subprocess.TimeoutExpired:
-        raise ValueError(f"found no end within {TIMEOUT_S} s, expected a DICOM file") from None
-    if done.returncode:
-        raise ValueError("found what cannot be read, expected a DICOM file")
-    return msgspec.msgpack.decode(done.stdout, type=tuple[ShownPart, ...])
+        raise ValueError(
+            f"found a file that cannot be parsed within {TIMEOUT_S} s, expected a DICOM file"
+        ) from None
+    if result.returncode:
+        raise ValueError("found unreadable data, expected a DICOM file")
+    return msgspec.msgpack.decode(result.stdout, type=tuple[ShownPart, ...])

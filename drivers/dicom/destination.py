@@ -1,4 +1,4 @@
-"""Sends objects to an archive, one after the other, through a process that speaks DICOM."""
+"""Sends objects to an archive, one at a time, through a DICOM child process."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from gateway.core.poison import PoisonInput
 
 _log = logging.getLogger("gateway.documents")
 
-IDLE_S: Final = 5.0  # then the association is released
+IDLE_S: Final = 5.0  # idle time before the association is released
 _BEGAN_S: Final = time.time()
 _NUMBERS: Final = count(1)
 LOST_MAX: Final = 5
@@ -46,11 +46,11 @@ STATUS_WORDS: Final = {
     0xA900: "data set does not match its class",
     0xC000: "cannot understand",
 }
-"""PS3.7, annex C, and PS3.4, B.2.3."""
+"""Descriptions of the status codes in PS3.7, annex C, and PS3.4, B.2.3."""
 
 
 class DicomDestination:
-    """Implements `DocumentDestination`."""
+    """A `DocumentDestination` that stores objects in a DICOM archive."""
 
     def __init__(self, model: DestinationModel) -> None:
         assert isinstance(model, DicomDestinationModel)
@@ -62,110 +62,114 @@ class DicomDestination:
         if model.procedure_steps:
             STEP_LISTENERS.add(self)
         self._process: DicomProcess | None = None
-        self._lost: tuple[object, int] = (None, 0)  # at which object associations were lost, how often
-        self._may_abort_everything = False  # aborts have set an object aside, and none was stored since
+        self._lost: tuple[object, int] = (None, 0)  # (document ID, associations lost while sending it)
+        self._may_abort_everything = False  # aborts dead-lettered an object; none stored since
         self._out_of_resources: Final = OutOfResources()
         self._last_failure = ""
         self._versions: Final = OpenVersions()
         self._thread: Final = PatientThread("documents-dicom")
 
     def store_in(self, state: Path) -> None:
-        """As `KeepsFiles.store_in`."""
+        """Set the directory for temporary files and delete stale ones. See `KeepsFiles.store_in`."""
         self._folder = state / "dicom"
         for path in (
-            each for end in ("out", "clean", "even", "converted") for each in self._folder.glob(f"*.{end}")
+            stale for end in ("out", "clean", "even", "converted") for stale in self._folder.glob(f"*.{end}")
         ):
             with contextlib.suppress(OSError):
-                if path.stat().st_ctime < _BEGAN_S:  # of a gateway that was killed
+                if path.stat().st_ctime < _BEGAN_S:  # left behind by a killed gateway process
                     path.unlink()
 
     async def send(self, document: OutgoingDocument) -> str | None:
-        """As `DocumentDestination.send`."""
+        """Send an object to the archive. See `DocumentDestination.send`."""
         instance, series = await self._thread.run(lambda: identity_of(document))
         try:
             if self._versions.must_wait(instance, document):
-                raise _postponed(LinkError("an earlier version of an object has to be delivered first"))
+                raise _postponed(LinkError("an earlier version of this object must be delivered first"))
             if self._out_of_resources.should_skip(document.id, series):
                 raise _postponed(LinkError(self._last_failure))
-            refusal = await self._send(document, series)
+            rejection = await self._send(document, series)
         except ConfirmationFollows as later:
             version = self._versions.keep(instance, document)
             version.is_awaited = True
-            later.answer = answer = asyncio.ensure_future(later.answer)
-            answer.add_done_callback(partial(self._end_wait, instance, document.id, version))
+            later.answer = confirmation = asyncio.ensure_future(later.answer)
+            confirmation.add_done_callback(partial(self._end_wait, instance, document.id, version))
             raise
         self._versions.settle(instance, document.id)
-        return refusal
+        return rejection
 
     def _end_wait(
-        self, instance: str, document_id: str, version: Version, answer: asyncio.Future[str | None]
+        self, instance: str, document_id: str, version: Version, confirmation: asyncio.Future[str | None]
     ) -> None:
         version.is_awaited = False
-        if answer.cancelled() or answer.exception() is not None:
+        if confirmation.cancelled() or confirmation.exception() is not None:
             return
-        if answer.result() is None or self._model.refused != "hold":  # a held object is sent again
+        if confirmation.result() is None or self._model.refused != "hold":  # a held object is resent
             self._versions.settle(instance, document_id)
 
     async def _send(self, document: OutgoingDocument, series: str) -> str | None:
         process = await self._started()
         path = await self._thread.run(lambda: self._write(document))
         transaction = self._commitments.begin() if self._commitments is not None else ""
-        answer: Message = {}
+        response: Message = {}
         try:
-            answer = await process.ask(
+            response = await process.ask(
                 {
                     "path": str(path),
                     "transaction": transaction,
                     "may_be_repeated": document.may_be_repeated,
                 }
             )
-        except ProcessDied:  # the queue retries it a few times, then sets it aside
-            raise PoisonInput("the DICOM process crashed while it sent this object") from None
+        except ProcessDied:  # the queue retries it a few times, then dead-letters it
+            raise PoisonInput("the DICOM process crashed while sending this object") from None
         finally:
             path.unlink(missing_ok=True)
-            if self._commitments is not None and "asked" not in answer:
+            if self._commitments is not None and "asked" not in response:
                 self._commitments.give_up(transaction)
-        if self._commitments is not None and "asked" in answer:
+        if self._commitments is not None and "asked" in response:
             self._record_success(document)
-            note = partial(self._note_committed, str(answer["asked"]))
-            raise ConfirmationFollows(self._commitments.answer(transaction, document.id, note))
-        if "refused" in answer:
-            return str(answer["refused"])
-        if "poison" in answer:
-            raise PoisonInput(str(answer["poison"]))
-        if "timeout" in answer:
-            return self._retry_or_refuse(document, series, answer, answer["timeout"])
-        if "aborted" in answer and self._may_abort_everything:
-            return self._retry_or_refuse(document, series, answer, answer["aborted"])
-        if reason := answer.get("lost") or answer.get("aborted"):
+            record_committed = partial(self._note_committed, str(response["asked"]))
+            raise ConfirmationFollows(self._commitments.answer(transaction, document.id, record_committed))
+        if "refused" in response:
+            return str(response["refused"])
+        if "poison" in response:
+            raise PoisonInput(str(response["poison"]))
+        if "timeout" in response:
+            return self._retry_or_refuse(document, series, response, response["timeout"])
+        if "aborted" in response and self._may_abort_everything:
+            return self._retry_or_refuse(document, series, response, response["aborted"])
+        if reason := response.get("lost") or response.get("aborted"):
             self._lost = (document.id, self._lost[1] + 1 if self._lost[0] == document.id else 1)
-            if self._lost[1] >= LOST_MAX:  # the next ones have waited long enough
-                self._may_abort_everything |= "aborted" in answer
+            if self._lost[1] >= LOST_MAX:  # stop blocking the following objects
+                self._may_abort_everything |= "aborted" in response
                 return f"{LOST_MAX} times in a row: {reason}"
             raise LinkError(f"{self._model.host}: {reason}")
-        if "unprepared" in answer:
-            raise LinkError(str(answer["unprepared"]))
-        if "error" in answer:
-            raise LinkError(f"{self._model.host}: {answer['error']}")
-        status = int(answer["status"])
-        if status == 0 or status >> 12 == 0xB:  # a warning: the archive has it
+        if "unprepared" in response:
+            raise LinkError(str(response["unprepared"]))
+        if "error" in response:
+            raise LinkError(f"{self._model.host}: {response['error']}")
+        status = int(response["status"])
+        if status == 0 or status >> 12 == 0xB:  # success, or stored with a warning
             self._record_success(document)
             return None
         if status >> 8 == OUT_OF_RESOURCES or status == NO_RESOURCES:
             return self._retry_or_refuse(
-                document, series, answer, f"the archive is out of resources ({status:04X})"
+                document, series, response, f"the archive is out of resources ({status:04X})"
             )
-        words = STATUS_WORDS.get(min(49152, status), "failure")
-        return f"the archive answered {status:04X}: {words}"
+        description = STATUS_WORDS.get(min(49152, status), "failure")
+        return f"the archive responded with status {status:04X}: {description}"
 
     def _record_success(self, document: OutgoingDocument) -> None:
         self._may_abort_everything = False
         self._out_of_resources.record_success(document.id)
 
-    def _retry_or_refuse(self, document: OutgoingDocument, series: str, answer: Message, reason: str) -> str:
-        """Raise what makes the queue retry an object, or return the reason to set it aside."""
+    def _retry_or_refuse(
+        self, document: OutgoingDocument, series: str, response: Message, reason: str
+    ) -> str:
+        """Raise the exception that makes the queue retry an object, or return the reason to
+        dead-letter it.
+        """
         error = LinkError(f"{self._model.host}: {reason}")
-        if answer.get("is_step") or self._model.refused == "hold":  # procedure steps must stay in order
+        if response.get("is_step") or self._model.refused == "hold":  # procedure steps must stay in order
             raise error
         self._last_failure = str(error)
         action = self._out_of_resources.record_failure(document.id, series)
@@ -176,39 +180,46 @@ class DicomDestination:
         raise _postponed(error)
 
     def close(self) -> None:
-        """As `DocumentDestination.close`."""
+        """Stop the DICOM process and the worker thread."""
         if self._commitments is not None:
             self._commitments.close()
         COMMITTING.discard(self)
         STEP_LISTENERS.discard(self)
         self._thread.close()
         if self._process is not None:
-            self._process.stop("the gateway closes the connection")
+            self._process.stop("the gateway is closing the connection")
 
     async def _note_committed(self, instance: str) -> None:
-        """For modalities that ask. Copies without the patient are other objects than theirs."""
+        """Record a commitment for modalities to query.
+
+        De-identified copies are different objects and are not recorded.
+        """
         if not self._model.deidentify:
             await self._thread.run(lambda: self._write_committed(instance))
 
     def _write_committed(self, instance: str) -> None:
-        """If it fails they hear less than there is, and keep their objects."""
+        """Write a commitment to the database.
+
+        On failure, modalities get no confirmation and keep their objects.
+        """
         try:
             committed = CommittedObjects(self._folder)
             committed.add(instance)
             committed.close()
         except (sqlite3.Error, OSError) as error:
-            _log.warning("cannot note what an archive committed to", extra={"reason": str(error)})
+            _log.warning("cannot record a storage commitment", extra={"reason": str(error)})
 
     async def _handle(self, message: Message) -> None:
-        """The process tells what the archive reports."""
+        """Handle a storage commitment report that the DICOM process has forwarded."""
         if self._commitments is not None:
             self._commitments.report(message)
 
     def _write(self, document: OutgoingDocument) -> Path:
-        """The object as a file, which the process reads piece by piece."""
+        """Write the object to a file that the DICOM process can read in chunks, and return its path."""
         try:
             self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-            path = self._folder / f"{document.id}-{next(_NUMBERS)}.out"  # others may send the same object
+            # other destinations may send the same object
+            path = self._folder / f"{document.id}-{next(_NUMBERS)}.out"
             if document.file is not None and _is_linked(document, path):
                 return path
             with path.open("wb") as file:
@@ -228,7 +239,8 @@ class DicomDestination:
                 **caller_of(model),
                 "role": "send",
                 "folder": str(self._folder),
-                "idle_s": model.timeout_ns / 1e9 if model.commit else IDLE_S,  # some report on it alone
+                # some archives report only on the same association
+                "idle_s": model.timeout_ns / 1e9 if model.commit else IDLE_S,
                 "commit": model.commit,
                 "deidentify": model.deidentify,
             }
@@ -242,23 +254,23 @@ def _postponed(error: LinkError) -> ConfirmationFollows:
     """Return the exception that makes the queue retry an object later and send the next ones meanwhile."""
     outcome: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
     outcome.set_exception(error)
-    outcome.exception()  # no warning if the gateway stops before it is awaited
+    outcome.exception()  # avoids a warning if it is never awaited
     return ConfirmationFollows(outcome)
 
 
 def _is_linked(document: OutgoingDocument, path: Path) -> bool:
-    """Whether the stored file has a second name now: a copy would need room, which a full disk does not have.
+    """Try to hard-link the stored file to `path`, which needs no free space, and return whether that worked.
 
-    Raises `StorageError` where it is damaged.
+    Raises `StorageError` if the file is corrupt.
     """
     assert document.file is not None
     try:
         path.hardlink_to(document.file)
-    except OSError:  # not every file system can do that
+    except OSError:  # not all file systems support hard links
         return False
     try:
         for _ in document.chunks():
-            """All of it is read, and compared with what was stored."""
+            """Reading all chunks verifies the file against what was stored."""
     except BaseException:
         path.unlink()
         raise

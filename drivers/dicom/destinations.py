@@ -1,4 +1,4 @@
-"""Archives that get objects or give them, and the gateway's own worklist."""
+"""The factory for DICOM destinations: archives to store to or fetch from, and the gateway's worklist."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from gateway.core.document_transport import DocumentDestination
 
 
 def make_destination(model: DestinationModel) -> DocumentDestination:
-    """As `MakeDestination`."""
+    """Create the destination that a configuration describes. Implements `MakeDestination`."""
     assert isinstance(model, DicomDestinationModel)
     if model.worklist is not None:
         return WorklistDestination(model.worklist)

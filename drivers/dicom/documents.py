@@ -1,4 +1,4 @@
-"""DICOM objects for the engine that routes documents. See `core/document.py`."""
+"""The DICOM document type for the document routing engine. See `core/document.py`."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ EXPLICIT: Final = "1.2.840.10008.1.2.1"
 
 
 class DicomDocuments:
-    """Implements `DocumentKind`."""
+    """The `DocumentKind` for DICOM objects."""
 
     indexed: Final = INDEXED
-    head_bytes: Final = 1 << 20  # attributes stand in front of the pixels
-    zone_place: Final = "TimezoneOffsetFromUTC"  # the default for all times of the object (PS3.3, C.12.1.1.8)
+    head_bytes: Final = 1 << 20  # attributes precede the pixel data
+    zone_place: Final = "TimezoneOffsetFromUTC"  # default for all times in the object (PS3.3, C.12.1.1.8)
 
     def __init__(self) -> None:
         self._modality: Final = self.select("Modality")
@@ -32,21 +32,21 @@ class DicomDocuments:
         self._station: Final = self.select("StationName")
 
     def parts(self, data: bytes, each: str) -> Sequence[DataSet]:
-        """One for each object."""
+        """Return the object as a single part. Raises ValueError if `each` is given."""
         if each:
-            raise ValueError(f"found each: {each}, expected none: an object is one part")
+            raise ValueError(f"found each: {each}, expected none: a DICOM object has only one part")
         return [read(data)]
 
     def split(self, data: bytes) -> Sequence[bytes]:
-        """A file is one object."""
+        """Return the data unchanged, because a file holds exactly one object."""
         return [data]
 
     def look(self, data: bytes) -> DataSet:
-        """As `wire.dataset.read`."""
+        """Parse the object's attributes with `wire.dataset.read`."""
         return read(data)
 
     def title(self, part: DataSet) -> str:
-        """`CT from SCANNER2`."""
+        """Return a display title such as `CT from SCANNER2`."""
         if self._class(part) == PROCEDURE_STEP:
             return "procedure step"
         modality, station = self._modality(part), self._station(part)
@@ -55,13 +55,13 @@ class DicomDocuments:
         )
 
     def readable(self, data: bytes) -> Sequence[ShownPart]:
-        """As `ReadableKind.readable`: all attributes but pixels. Another process knows their names."""
+        """Return all attributes except pixel data for display. A child process looks up their names."""
         from drivers.dicom.description import described
 
         return described(data)
 
     def select(self, path: str) -> Select:
-        """`Modality`, `(0010,0020)`, `ImageType[2]`."""
+        """Compile a selector for an attribute path such as `Modality`, `(0010,0020)` or `ImageType[2]`."""
         (tag, vr), number = parse_place(path)
 
         def find(part: DataSet) -> Leaf | Absent:
@@ -74,44 +74,46 @@ class DicomDocuments:
         return find
 
     def nodes_of(self, data: bytes, each: str) -> Sequence[Node]:
-        """As `NodeKind.nodes_of`."""
+        """Return the root node of the object. See `NodeKind.nodes_of`."""
         return [Node(part) for part in self.parts(data, each)]
 
     def nodes(self, path: str) -> Callable[[Node], Sequence[Node]]:
-        """As `NodeKind.nodes`."""
+        """Compile a path into a function that selects nodes. See `NodeKind.nodes`."""
         return compile_nodes(path)
 
     def value(self, node: Node) -> Leaf | Absent:
-        """As `NodeKind.value`."""
+        """Return the value of a node, or `ABSENT`."""
         return value_of(node)
 
     def values(self, data: bytes) -> Iterable[PopulatedValue]:
-        """As `ListingKind.values`."""
+        """Return the object's populated values. See `ListingKind.values`."""
         return populated_values(data)
 
     def example(self, texts: Mapping[str, str]) -> bytes:
-        """As `BinaryKind.example`: an object without pixels, in explicit VR little endian."""
-        found = {parse_place(place)[0]: str(text) for place, text in texts.items()}
-        found[Attribute(CHARACTER_SET, "CS")] = "ISO_IR 192"
+        """Build an example object with these attributes and no pixel data, in explicit VR little endian."""
+        attributes = {parse_place(path)[0]: str(text) for path, text in texts.items()}
+        attributes[Attribute(CHARACTER_SET, "CS")] = "ISO_IR 192"
         syntax = _element(Attribute(TRANSFER_SYNTAX, "UI"), EXPLICIT)
-        body = b"".join(_element(attribute, found[attribute]) for attribute in sorted(found))
+        body = b"".join(_element(attribute, attributes[attribute]) for attribute in sorted(attributes))
         return bytes(PREAMBLE_BYTES) + MAGIC + syntax + body
 
     def write(self, paths: Sequence[str]) -> Callable[[Sequence[Leaf | Absent]], bytes]:
-        """Maps read objects, and write none."""
-        raise ValueError(f"found {', '.join(paths)}, expected another type: no DICOM objects are made")
+        """Raise ValueError, because maps can read DICOM objects but not create them."""
+        raise ValueError(f"found {', '.join(paths)}, expected another type: maps cannot create DICOM objects")
 
     def time_from(self, text: str) -> str:
-        """DA and DT: 20260131, 20260131080500+0100."""
+        """Convert a DA or DT value, such as 20260131 or 20260131080500+0100, to ISO 8601."""
         return to_iso(text)
 
     def time_to(self, text: str) -> str:
-        """The reverse."""
-        raise ValueError(f"found a time of {len(text)} characters, expected none: no DICOM objects are made")
+        """Raise ValueError, because maps cannot create DICOM objects."""
+        raise ValueError(
+            f"found a time of {len(text)} characters, expected none: maps cannot create DICOM objects"
+        )
 
 
 def _element(attribute: Attribute, text: str) -> bytes:
-    """PS3.5, 7.1.2."""
+    """Encode a data element with explicit VR (PS3.5, 7.1.2)."""
     tag, vr = attribute.tag, attribute.vr or "LO"
     value = struct.pack("<H", int(text)) if vr == "US" else text.encode()
     value += b"" if len(value) % 2 == 0 else b"\0" if vr == "UI" else b" "

@@ -1,4 +1,4 @@
-"""Fetches earlier studies from an archive, for each order or request that comes here."""
+"""Fetches prior studies from an archive for each order or JSON request routed to this destination."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ KEYS: Final = (
     "PatientID", "IssuerOfPatientID", "PatientBirthDate", "StudyInstanceUID", "AccessionNumber", "StudyDate",
     "StudyID", "ModalitiesInStudy",
 )  # fmt: skip
-"""What a request can name."""
+"""The attributes that a request can specify."""
 EXACT: Final = ("PatientID", "StudyInstanceUID", "AccessionNumber")
-"""One of them it has to name, or everything in the archive would come."""
+"""A request must specify one of these attributes, or it would match the whole archive."""
 
 
 class FetchDestination:
-    """Implements `DocumentDestination`."""
+    """A `DocumentDestination` that fetches studies from an archive instead of sending documents."""
 
     def __init__(self, model: DicomDestinationModel, keys: FetchKeys) -> None:
         self._model: Final = model
@@ -40,42 +40,49 @@ class FetchDestination:
         self._process: DicomProcess | None = None
 
     def store_in(self, state: Path) -> None:
-        """As `KeepsFiles.store_in`: what comes in must not fill the memory."""
+        """Set the directory that buffers fetched objects on disk rather than in memory."""
         self._folder = state / "dicom" / "fetched"
 
     def read_with(self, types: Mapping[str, DocumentKind]) -> None:
-        """As `LooksIntoDocuments.read_with`."""
+        """Set the document types used to parse orders. See `LooksIntoDocuments.read_with`."""
         self._types = types
 
     async def send(self, document: OutgoingDocument) -> str | None:
-        """As `DocumentDestination.send`. What is no order and no request needs nothing."""
+        """Fetch the studies for an order or request. Other documents are ignored."""
         try:
             keys = self._asked(document)
         except ValueError as error:
             return str(error)
         if not keys:
             return None
-        answer = await (await self._started()).ask({"keys": keys})
-        if "error" in answer:
-            raise LinkError(f"{self._model.host}: {answer['error']}")
-        if answer["failed"]:
-            return f"{answer['failed']} of {answer['failed'] + answer['sent']} objects could not be sent"
+        response = await (await self._started()).ask({"keys": keys})
+        if "error" in response:
+            raise LinkError(f"{self._model.host}: {response['error']}")
+        if response["failed"]:
+            return (
+                f"{response['failed']} of {response['failed'] + response['sent']} objects could not be sent"
+            )
         return None
 
     def close(self) -> None:
-        """As `DocumentDestination.close`."""
+        """Stop the DICOM process."""
         if self._process is not None:
-            self._process.stop("the gateway closes the connection")
+            self._process.stop("the gateway is closing the connection")
 
     def _asked(self, document: OutgoingDocument) -> Mapping[str, str]:
-        """What to search for; empty where nothing is. Raises ValueError, for people, without content."""
+        """Return the query keys for a document, or an empty mapping if there is nothing to fetch.
+
+        Raises ValueError with a user-facing message that does not quote the document.
+        """
         type_ = document.document.type
         if type_ == JSON:
             return _read_request(document)
         kind: object = self._types.get(type_)
         if not isinstance(kind, TellsOrders):
             return {}
-        new = [one for one in kind.orders(b"".join(document.chunks())) if one.control is OrderControl.ENTER]
+        new = [
+            order for order in kind.orders(b"".join(document.chunks())) if order.control is OrderControl.ENTER
+        ]
         if not new:
             return {}
         patient = EntryReader(self._types[type_], {}).patient(new[0].part)
@@ -100,7 +107,7 @@ class FetchDestination:
         return process
 
     async def _store(self, message: Message) -> Message:
-        """What comes here is taken by the source that has our title."""
+        """Pass a fetched object to the DICOM source that accepts the gateway's calling AE title."""
         for receiver in RECEIVERS:
             if receiver.title in {None, self._model.calling}:
                 return {"status": await receiver.take(Path(message["path"]), by=message["by"])}
@@ -111,13 +118,13 @@ def _read_request(document: OutgoingDocument) -> Mapping[str, str]:
     if document.document.size_bytes > REQUEST_BYTES_MAX:
         raise ValueError(f"found {document.document.size_bytes} bytes, expected a request such as PatientID")
     try:
-        found: Any = json.loads(b"".join(document.chunks()))
+        request: Any = json.loads(b"".join(document.chunks()))
     except ValueError:
-        raise ValueError('found no JSON, expected a request such as {"PatientID": "4711"}') from None
-    if not isinstance(found, dict) or not all(isinstance(one, str) for one in found.values()):
-        raise ValueError('found other JSON, expected an object with texts: {"PatientID": "4711"}')
-    if unknown := [name for name in found if name not in KEYS]:
+        raise ValueError('found invalid JSON, expected a request such as {"PatientID": "4711"}') from None
+    if not isinstance(request, dict) or not all(isinstance(value, str) for value in request.values()):
+        raise ValueError('found other JSON, expected an object with string values: {"PatientID": "4711"}')
+    if unknown := [name for name in request if name not in KEYS]:
         raise ValueError(f"found {len(unknown)} unknown keys, expected only {', '.join(KEYS)}")
-    if not any(found.get(name, "").strip("*? ") for name in EXACT):
-        raise ValueError(f"found none of the keys that are needed, expected {' or '.join(EXACT)}")
-    return found
+    if not any(request.get(name, "").strip("*? ") for name in EXACT):
+        raise ValueError(f"found none of the required keys, expected {' or '.join(EXACT)}")
+    return request

@@ -1,4 +1,4 @@
-"""What is there, for queries: a small database beside the documents, which can be made of them again."""
+"""The query index of stored objects: a small SQLite database that can be rebuilt from the documents."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LEVELS: Final = {
     "SERIES": ("SeriesInstanceUID",),
     "IMAGE": ("SOPInstanceUID",),
 }
-"""Query level → what is one entity there (PS3.4, C.6)."""
+"""The attributes that identify an entity at each query level (PS3.4, C.6)."""
 INDEXED: Final = (
     "PatientID", "IssuerOfPatientID", "PatientName", "PatientBirthDate", "PatientSex",
     "StudyInstanceUID", "StudyID", "StudyDate", "StudyTime", "AccessionNumber", "StudyDescription",
@@ -27,51 +27,55 @@ INDEXED: Final = (
     "SeriesInstanceUID", "SeriesNumber", "SeriesDescription", "Modality", "BodyPartExamined",
     "SOPInstanceUID", "SOPClassUID", "InstanceNumber", "TransferSyntaxUID",
 )  # fmt: skip
-"""Attributes that are kept with each object."""
+"""The attributes that are indexed for each object."""
 MODALITIES: Final = "ModalitiesInStudy"
 KEYS: Final = (*INDEXED, MODALITIES)
-"""Attributes that a query can match."""
-NAMES: Final = ("PatientName", "ReferringPhysicianName")  # compared whatever their case
+"""The attributes that a query can match."""
+NAMES: Final = ("PatientName", "ReferringPhysicianName")  # matched case-insensitively
 _RANGE: Final = re.compile(r"(\d{0,14}(?:\.\d+)?)-(\d{0,14}(?:\.\d+)?)")
 _PERIODS: Final = ("PatientBirthDate", "StudyDate", "StudyTime")
 
 
 class ObjectIndex:
-    """Every method blocks. Writers and readers may be different processes."""
+    """The query index of one source. All methods block. Writers and readers may be different processes."""
 
     def __init__(self, path: Path) -> None:
-        # What a power cut takes is read from the documents again
+        # Changes lost in a power cut are restored from the documents.
         self._database: Final = open_database(path, "".join(_tables()), survives_power_cuts=False)
         self._database.create_function("is_name_match", 2, is_name_match, deterministic=True)
 
     def close(self) -> None:
-        """Give the file back."""
+        """Close the database."""
         self._database.close()
 
     def upgrade(self) -> None:
-        """Have all documents read again if an older release wrote the index. Queries work meanwhile."""
+        """Schedule reindexing of all documents if an older release wrote the index.
+
+        Queries keep working meanwhile.
+        """
         if self._database.execute("PRAGMA user_version").fetchone()[0] < VERSION:
             with change(self._database) as database:
                 database.execute("DELETE FROM read")
                 database.execute(f"PRAGMA user_version = {VERSION}")
 
     def last(self) -> str:
-        """The document that was read last; empty where there is none."""
-        found = self._database.execute("SELECT epoch, number FROM read").fetchone()
-        return "" if found is None else _text(*found)
+        """Return the ID of the last indexed document, or an empty string."""
+        row = self._database.execute("SELECT epoch, number FROM read").fetchone()
+        return "" if row is None else _text(*row)
 
     def add(self, documents: Sequence[ArchivedDocument]) -> int:
-        """Objects that came; how many. One that is there already is the newest one now."""
+        """Index documents and return their number. A newer copy of an object replaces the older one."""
         if not documents:
             return 0
         marks = ", ".join("?" * (len(INDEXED) + 2))
         rows = [
-            (*_position(one.id), *(one.fields.get(name, "") for name in INDEXED))
-            for one in documents
-            if one.fields.get("SOPInstanceUID") and one.fields.get("SOPClassUID") != PROCEDURE_STEP
+            (*_position(document.id), *(document.fields.get(name, "") for name in INDEXED))
+            for document in documents
+            if document.fields.get("SOPInstanceUID") and document.fields.get("SOPClassUID") != PROCEDURE_STEP
         ]
         with change(self._database) as database:
-            database.executemany(f"INSERT OR REPLACE INTO objects VALUES ({marks})", rows)  # noqa: S608 - marks
+            # marks
+            database.executemany(f"INSERT OR REPLACE INTO objects VALUES ({marks})", rows)  # noqa: S608
             database.execute("DELETE FROM read")
             database.execute("INSERT INTO read VALUES (?, ?)", _position(documents[-1].id))
         return len(documents)
@@ -84,7 +88,7 @@ class ObjectIndex:
             database.execute("INSERT INTO read VALUES (?, ?)", _position(document))
 
     def has_skipped(self) -> bool:
-        """Return whether a stored document is left out."""
+        """Return whether any stored document was skipped."""
         return self._database.execute("SELECT 1 FROM skipped").fetchone() is not None
 
     def retry_skipped(self) -> None:
@@ -98,34 +102,36 @@ class ObjectIndex:
                     database.execute("INSERT INTO read VALUES (?, ?)", _position(first[0]))
 
     def remove_before(self, document: str) -> None:
-        """Older ones are not there any more; where the document is empty, none is."""
+        """Remove the entries of all documents older than this one, or all entries if `document` is empty."""
         with change(self._database) as database:
-            where = "(epoch, number) < (?, ?)" if document else "1"
+            condition = "(epoch, number) < (?, ?)" if document else "1"
             position = _position(document) if document else ()
             for table in ("objects", "skipped"):
-                database.execute(f"DELETE FROM {table} WHERE {where}", position)  # noqa: S608 - ours
+                database.execute(f"DELETE FROM {table} WHERE {condition}", position)  # noqa: S608 - ours
 
     def remove(self, document: str) -> None:
-        """It is not there any more."""
+        """Remove the entry of a deleted document."""
         with change(self._database) as database:
             database.execute("DELETE FROM objects WHERE (epoch, number) = (?, ?)", _position(document))
 
     def find(self, level: str, keys: Mapping[str, str]) -> Iterator[Mapping[str, str]]:
-        """One entry for each entity of a level that matches (PS3.4, C.2.2.2)."""
+        """Yield one entry for each matching entity at a query level (PS3.4, C.2.2.2)."""
         entity = ", ".join(f'"{name}"' for name in LEVELS[level])
-        where, values = _conditions(keys)
+        condition, values = _conditions(keys)
         columns = ", ".join(f'"{name}"' for name in INDEXED)
-        query = f"SELECT {columns} FROM objects WHERE {where} GROUP BY {entity} ORDER BY rowid"  # noqa: S608 - names of ours
+        # names of ours
+        query = f"SELECT {columns} FROM objects WHERE {condition} GROUP BY {entity} ORDER BY rowid"  # noqa: S608
         for row in self._database.execute(query, values):
-            found = dict(zip(INDEXED, map(str, row), strict=True))
-            yield {**found, **self.totals(level, found)}
+            entry = dict(zip(INDEXED, map(str, row), strict=True))
+            yield {**entry, **self.totals(level, entry)}
 
-    def totals(self, level: str, found: Mapping[str, str]) -> Mapping[str, str]:
-        """Return counts and modalities of the whole patient, study or series that an entry belongs to."""
+    def totals(self, level: str, entry: Mapping[str, str]) -> Mapping[str, str]:
+        """Return the counts and modalities of the patient, study or series that an entry belongs to."""
         counts = 'COUNT(*), COUNT(DISTINCT "SeriesInstanceUID"), COUNT(DISTINCT "StudyInstanceUID")'
-        where = " AND ".join(f'"{name}" = ?' for name in LEVELS[level])
-        query = f'SELECT {counts}, GROUP_CONCAT(DISTINCT "Modality") FROM objects WHERE {where}'  # noqa: S608 - as above
-        row = self._database.execute(query, [found[name] for name in LEVELS[level]]).fetchone()
+        condition = " AND ".join(f'"{name}" = ?' for name in LEVELS[level])
+        # as above
+        query = f'SELECT {counts}, GROUP_CONCAT(DISTINCT "Modality") FROM objects WHERE {condition}'  # noqa: S608
+        row = self._database.execute(query, [entry[name] for name in LEVELS[level]]).fetchone()
         return {
             "objects": str(row[0]),
             "series": str(row[1]),
@@ -134,9 +140,10 @@ class ObjectIndex:
         }
 
     def documents(self, keys: Mapping[str, str]) -> list[tuple[str, str]]:
-        """(document, instance) of all objects that match."""
-        where, values = _conditions(keys)
-        query = f'SELECT epoch, number, "SOPInstanceUID" FROM objects WHERE {where} ORDER BY rowid'  # noqa: S608 - as above
+        """Return (document ID, SOP Instance UID) for all matching objects."""
+        condition, values = _conditions(keys)
+        # as above
+        query = f'SELECT epoch, number, "SOPInstanceUID" FROM objects WHERE {condition} ORDER BY rowid'  # noqa: S608
         return [
             (_text(epoch, number), str(instance))
             for epoch, number, instance in self._database.execute(query, values)
@@ -146,7 +153,7 @@ class ObjectIndex:
 def _tables() -> Iterator[str]:
     columns = ", ".join(f"\"{name}\" TEXT NOT NULL DEFAULT ''" for name in INDEXED)
     yield f"CREATE TABLE IF NOT EXISTS objects (epoch INTEGER, number INTEGER, {columns});"
-    yield "CREATE TABLE IF NOT EXISTS read (epoch INTEGER, number INTEGER);"  # up to there
+    yield "CREATE TABLE IF NOT EXISTS read (epoch INTEGER, number INTEGER);"  # indexing position
     yield "CREATE TABLE IF NOT EXISTS skipped (epoch INTEGER, number INTEGER, previous TEXT);"
     for name in ("SOPInstanceUID", "SeriesInstanceUID", "StudyInstanceUID", "PatientID"):
         unique = "UNIQUE" if name == "SOPInstanceUID" else ""
@@ -155,7 +162,7 @@ def _tables() -> Iterator[str]:
 
 
 def remove_index(path: Path) -> None:
-    """Its files."""
+    """Delete the index database and its WAL files."""
     for end in ("", "-wal", "-shm"):
         Path(f"{path}{end}").unlink(missing_ok=True)
 
@@ -170,23 +177,27 @@ def _text(epoch: int, number: int) -> str:
 
 
 def _conditions(keys: Mapping[str, str]) -> tuple[str, list[str]]:
-    """SQL for keys that are no empty ones. Names are ours, and values never become text of it."""
+    """Return the SQL condition and parameters for the non-empty keys.
+
+    Only known column names become SQL text. Values are always bound as parameters.
+    """
     parts, values = ["1"], list[str]()
     for name, text in keys.items():
         if name not in KEYS or not text or set(text) == {"*"}:
             continue
         column = f'"{name}"'
         if name == MODALITIES:  # select whole studies, so that their other series are still counted
-            several = [_glob(one.strip()) for one in text.split("\\")]
+            several = [_glob(modality.strip()) for modality in text.split("\\")]
             any_of = " OR ".join(['"Modality" GLOB ?'] * len(several))
-            parts.append(f'"StudyInstanceUID" IN (SELECT "StudyInstanceUID" FROM objects WHERE {any_of})')  # noqa: S608 - placeholders
+            # placeholders
+            parts.append(f'"StudyInstanceUID" IN (SELECT "StudyInstanceUID" FROM objects WHERE {any_of})')  # noqa: S608
             values += several
         elif name in _PERIODS and (period := _RANGE.fullmatch(text)):
             parts.append(f"{column} <> ''")
             for bound, sign in zip(period.groups(), (">=", "<="), strict=True):
                 if bound:
                     parts.append(f"{column} {sign} ?")
-                    values.append(bound if sign == ">=" else f"{bound}~")  # 2359 is all of that minute
+                    values.append(bound if sign == ">=" else f"{bound}~")  # 2359 covers that whole minute
         elif name.endswith("UID"):
             several = text.split("\\")
             parts.append(f"{column} IN ({', '.join('?' * len(several))})")
@@ -204,10 +215,10 @@ def _conditions(keys: Mapping[str, str]) -> tuple[str, list[str]]:
 
 
 def _glob(text: str) -> str:
-    """DICOM's * and ? are those of GLOB, whose brackets are characters here."""
+    """Convert a DICOM wildcard pattern to GLOB. `*` and `?` are the same, but brackets must be escaped."""
     return text.replace("[", "[[]")
 
 
 def missing(keys: Mapping[str, str], level: str) -> Sequence[str]:
-    """What a request to move or get objects has to name, and does not."""
+    """Return the key that a C-MOVE or C-GET request lacks for its level, if any."""
     return [] if any(keys.get(name) for name in LEVELS[level]) else LEVELS[level][:1]

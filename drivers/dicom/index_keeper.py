@@ -24,19 +24,19 @@ from gateway.core.poison import PoisonInput, isolated
 _log = logging.getLogger("gateway.documents")
 
 RETRY_S: Final = 5.0
-CLEAN_S: Final = 60.0  # between two removals of deleted objects from the index
-TOGETHER_MAX: Final = 500  # objects that are added to the index at once
+CLEAN_S: Final = 60.0  # interval for removing deleted objects from the index
+TOGETHER_MAX: Final = 500  # objects added to the index per transaction
 _DISK_ERRORS: Final = (sqlite3.Error, StorageError, OSError)
 
 
 class IndexKeeper:
-    """`run` is a task of the source.
+    """Maintains the query index. The source runs `run` as a task.
 
-    An object that cannot be indexed is skipped. It stays stored, and is retried at each start.
+    An object that cannot be indexed is skipped. It remains stored and is retried at each start.
     """
 
     def __init__(self, thread: PatientThread) -> None:
-        """The index is used only on `thread`."""
+        """All index operations run on `thread`."""
         self._thread: Final = thread
         self._index: ObjectIndex | None = None
         self._added: Final = asyncio.Event()
@@ -46,7 +46,7 @@ class IndexKeeper:
         self._failure = ""
 
     def wake(self) -> None:
-        """Note that an object was stored."""
+        """Signal that an object was stored."""
         self._pending += 1
         self._added.set()
 
@@ -80,7 +80,7 @@ class IndexKeeper:
                     await self._fill(self._index, archive)
             except (*_DISK_ERRORS, PoisonInput) as error:
                 if str(error) != self._failure:
-                    _log.warning("the index of DICOM objects is made anew", extra={"reason": str(error)})
+                    _log.warning("rebuilding the DICOM query index", extra={"reason": str(error)})
                 self._failure, is_damaged = str(error), True
             finally:
                 index, self._index = self._index, None
@@ -98,7 +98,7 @@ class IndexKeeper:
         while True:
             self._added.clear()
             pending = self._pending
-            while await self._thread.run(partial(self._add_next, index, archive, lambda one: one)):
+            while await self._thread.run(partial(self._add_next, index, archive, lambda document: document)):
                 pass
             self._pending -= pending
             if time.monotonic() >= clean_at_s:
@@ -115,28 +115,28 @@ class IndexKeeper:
         archive: DocumentArchive,
         prepare: Callable[[ArchivedDocument], ArchivedDocument],
     ) -> int:
-        """Add the next objects and return their number. Blocks."""
+        """Index the next batch of objects and return their number. Blocks."""
         documents = list(islice(archive.archived(after=index.last()), TOGETHER_MAX))
         try:
             with isolated(*_DISK_ERRORS):
                 index.add([prepare(document) for document in documents])
         except PoisonInput:
-            for one in documents:
+            for document in documents:
                 try:
                     with isolated(*_DISK_ERRORS):
-                        index.add([prepare(one)])
+                        index.add([prepare(document)])
                 except PoisonInput as error:
-                    self._skip(index, one, str(error))
+                    self._skip(index, document, str(error))
         self._indexed += len(documents)
         return len(documents)
 
     def _skip(self, index: ObjectIndex, document: ArchivedDocument, reason: str) -> None:
         index.skip(document.id)
         if not self._skipped.endswith(reason):
-            facts = {"document": document.id, "reason": reason}
-            _log.warning("a DICOM object is left out of the query index", extra=facts)
-        self._skipped = f"queries do not find document {document.id}: {reason}"
+            fields = {"document": document.id, "reason": reason}
+            _log.warning("cannot add a DICOM object to the query index", extra=fields)
+        self._skipped = f"document {document.id} is missing from the query index: {reason}"
 
 
 def _oldest(archive: DocumentArchive) -> str:
-    return next((one.id for one in archive.archived(after="")), "")
+    return next((document.id for document in archive.archived(after="")), "")

@@ -1,4 +1,4 @@
-"""Attributes of objects for bodies of maps: `ImageType[*]`, and `PN.1` of a name."""
+"""Selects DICOM attributes in the bodies of maps, such as `ImageType[*]`, or `PN.1` within a name."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ from gateway.core.document import ABSENT, Absent, Leaf
 _EACH: Final = "[*]"
 _PART: Final = re.compile(r"(?:PN)?\.([1-5])?", re.ASCII)
 _GROUPS: Final = {"PN.alphabetic": 0, "PN.ideographic": 1, "PN.phonetic": 2}  # PS3.5, 6.2.1.2
-_TIME: Final = re.compile(  # old objects have dates such as 1997.04.24
+_TIME: Final = re.compile(  # older objects have dates such as 1997.04.24
     r"(\d{4})(?:\.?(\d\d)(?:\.?(\d\d)(?:(\d\d)(?:(\d\d)(?:(\d\d)(\.\d{1,6})?)?)?)?)?)?([+-]\d{4})?", re.ASCII
 )
 
 
 class Node(NamedTuple):
-    """An object, or one value of it."""
+    """A DICOM object, or one attribute value within it."""
 
     data_set: DataSet
     value: str | int | float | None = None
 
 
 def compile_nodes(path: str) -> Callable[[Node], Sequence[Node]]:
-    """As `NodeKind.nodes`. Raises ValueError, for people."""
+    """Compile a path into a function that selects nodes. Raises ValueError with a user-facing message."""
     if part := _PART.fullmatch(path):
         number = int(part[1] or 0)
         return lambda node: _part(node, number) if number else (node,)
@@ -40,7 +40,7 @@ def compile_nodes(path: str) -> Callable[[Node], Sequence[Node]]:
     def find(node: Node) -> Sequence[Node]:
         values = node.data_set.values(tag, vr)
         several = values if is_each else values[number - 1 : number]
-        return [Node(node.data_set, one) for one in several if one != ""]
+        return [Node(node.data_set, value) for value in several if value != ""]
 
     return find
 
@@ -52,7 +52,9 @@ def _group(node: Node, index: int) -> Sequence[Node]:
 
 
 def _part(node: Node, number: int) -> Sequence[Node]:
-    """Family, given or middle name, prefix or suffix (PS3.5, 6.2.1), in Latin letters if it has some."""
+    """Return a name's family, given, middle, prefix or suffix component (PS3.5, 6.2.1), preferring the
+    alphabetic form.
+    """
     groups = str(node.value or "").split("=")
     parts = next((group for group in groups if group.strip("^ ")), "").split("^")
     text = parts[number - 1].strip() if number <= len(parts) else ""
@@ -60,18 +62,21 @@ def _part(node: Node, number: int) -> Sequence[Node]:
 
 
 def value_of(node: Node) -> Leaf | Absent:
-    """As `NodeKind.value`."""
+    """Return the value of a node, or `ABSENT`."""
     if node.value is None:
         return ABSENT
     return Decimal(repr(node.value)) if isinstance(node.value, float) else node.value
 
 
 def to_iso(text: str) -> str:
-    """DA and DT (PS3.5, 6.2): 2026-01-31T08:05:00+01:00. Raises ValueError, for people."""
-    found = _TIME.fullmatch(text.strip().replace(" ", "").replace(":", ""))  # old objects have 08:05:00
-    if found is None or not _is_possible(found):
+    """Convert a DA or DT value (PS3.5, 6.2) to ISO 8601, such as 2026-01-31T08:05:00+01:00.
+
+    Raises ValueError with a user-facing message.
+    """
+    matched = _TIME.fullmatch(text.strip().replace(" ", "").replace(":", ""))  # older objects have 08:05:00
+    if matched is None or not _is_possible(matched):
         raise ValueError("expected a date or time such as 20260131 or 20260131080500+0100")
-    *parts, fraction, zone = found.groups()
+    *parts, fraction, zone = matched.groups()
     date, clock = "-".join(filter(None, parts[:3])), ":".join(filter(None, parts[3:]))
     if not clock:
         return date

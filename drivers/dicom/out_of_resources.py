@@ -1,7 +1,7 @@
-"""Distinguishes an archive that is full or hangs from one that fails only on particular objects.
+"""Distinguishes an archive that is full or hung from one that fails only on particular objects.
 
-PS3.4, B.2.3 defines A7xx as "out of resources", but archives also use it for an object that they will never
-store. The same holds for 0213 and for timeouts. Only the responses to other objects show which is meant.
+PS3.4, B.2.3 defines A7xx as "out of resources", but archives also use it for objects that they will never
+store. The same is true of 0213 and of timeouts. Only the responses to other objects show which is meant.
 """
 
 from __future__ import annotations
@@ -11,24 +11,24 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
 
-ATTEMPTS_MAX: Final = 3  # before later objects may overtake
+ATTEMPTS_MAX: Final = 3  # attempts before later objects may overtake
 OVERTAKEN_MAX: Final = 2  # rounds in which the archive stored another object and rejected this one again
-POSTPONED_MAX: Final = 32  # of one series, with no success in between; then its other objects are not tried
-SERIES_MAX: Final = 64  # that fail with no success in between; then the archive counts as full
+POSTPONED_MAX: Final = 32  # per series without a success; its other objects are then not tried
+SERIES_MAX: Final = 64  # failing series without a success; the archive then counts as full
 REMEMBERED_MAX: Final = 10_000
 
 
 class Action(Enum):
-    """What to do with an object after such a failure."""
+    """The action to take for an object after an out-of-resources failure or timeout."""
 
-    RETRY = auto()  # the queue waits
+    RETRY = auto()  # retry while the queue waits
     POSTPONE = auto()  # retry later, and send the next objects meanwhile
     REFUSE = auto()
 
 
 @dataclass(slots=True)
 class _History:
-    stored_count: int  # of the archive, at this object's last attempt
+    stored_count: int  # the archive's success count at this object's last attempt
     series: str
     attempts: int = 0
     overtaken: int = 0
@@ -41,7 +41,8 @@ class OutOfResources:
         self._objects: Final[dict[object, _History]] = {}
         self._stored_count = 0
         self._failure_count = 0
-        self._untried: Final[dict[object, int]] = {}  # postponed without an attempt → `_failure_count` then
+        # `_failure_count` when each object was postponed untried
+        self._untried: Final[dict[object, int]] = {}
 
     def should_skip(self, document_id: object, series: str) -> bool:
         """Return whether to postpone an object without an attempt, because its series keeps failing."""
@@ -56,13 +57,13 @@ class OutOfResources:
         return True
 
     def record_success(self, document_id: object) -> None:
-        """Note that the archive has stored an object."""
+        """Record that the archive has stored an object."""
         self._stored_count += 1
         self._untried.clear()
         self._objects.pop(document_id, None)
 
     def record_failure(self, document_id: object, series: str = "") -> Action:
-        """Note a failed attempt, and return what to do with the object."""
+        """Record a failed attempt, and return what to do with the object."""
         history = self._objects.pop(document_id, None) or _History(self._stored_count, series)
         self._failure_count += 1
         was_postponed = history.attempts >= ATTEMPTS_MAX
@@ -72,7 +73,7 @@ class OutOfResources:
             return Action.REFUSE
         if not was_postponed:
             postponed = self._postponed()
-            if series and series in postponed:  # the retries of its first object were enough
+            if series and series in postponed:  # the series' first object has already been retried
                 history.attempts = ATTEMPTS_MAX
             elif len(postponed) < SERIES_MAX and postponed[series] < POSTPONED_MAX:
                 history.attempts += 1 if len(postponed) < ATTEMPTS_MAX else ATTEMPTS_MAX
@@ -84,7 +85,7 @@ class OutOfResources:
     def _postponed(self) -> Counter[str]:
         """Count by series the postponed objects that have failed since the last success."""
         return Counter(
-            one.series
-            for one in self._objects.values()
-            if one.attempts >= ATTEMPTS_MAX and one.stored_count == self._stored_count
+            history.series
+            for history in self._objects.values()
+            if history.attempts >= ATTEMPTS_MAX and history.stored_count == self._stored_count
         )

@@ -1,4 +1,4 @@
-"""DICOM: objects received and sent."""
+"""The plug-in entry point of the DICOM driver."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ if TYPE_CHECKING:
 
 
 class DicomPlugin(DriverPlugin):
-    """See `gateway.core.plugin`."""
+    """The DICOM driver plug-in. See `gateway.core.plugin`."""
 
     contract = 1
     secret_files = (("dicom/pseudonyms.key*", "is a secret key"),)
     document_types = ("dicom",)
 
-    def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - there is one
+    def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - only one kind
         from drivers.dicom.documents import KIND
 
         return KIND
@@ -69,7 +69,7 @@ class DicomPlugin(DriverPlugin):
         return validate
 
     def recognises(self, start: bytes) -> bool:
-        """As `DriverPlugin.recognises`: PS3.10, 7.1."""
+        """Return whether the data starts like a DICOM file (PS3.10, 7.1)."""
         return start[128:132] == b"DICM"
 
 

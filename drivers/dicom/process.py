@@ -1,4 +1,4 @@
-"""The gateway's end of a process that speaks DICOM."""
+"""Starts a DICOM child process and exchanges messages with it."""
 
 from __future__ import annotations
 
@@ -22,40 +22,43 @@ from gateway.core.errors import LinkError
 _log = logging.getLogger("gateway.documents")
 
 COMMITTING: Final[set[object]] = set()
-"""Destinations whose archives commit to keep objects."""
+"""The destinations that use storage commitment."""
 REPORT_LISTENERS: Final[set[Callable[[Message], None]]] = set()
-"""Destinations that wait for what archives report to the port of a source (storage commitment)."""
+"""Callbacks of destinations that wait for storage commitment reports arriving at a source's port."""
 STEP_LISTENERS: Final[set[object]] = set()
-"""Destinations that get the performed procedure steps of modalities."""
+"""The destinations that receive performed procedure steps from modalities."""
 
 
 class ProcessDied(LinkError):
-    """The process ended by itself while it worked on a request."""
+    """The DICOM process exited unexpectedly while handling a request."""
 
 
 class Receiver(Protocol):
-    """A source that takes objects, however they came."""
+    """A source that stores objects, whether they were sent to it or fetched."""
 
     @property
     def title(self) -> str | None:
-        """By which it is called; None: by any."""
+        """The source's called AE title, or None if it accepts any."""
         ...
 
     async def take(self, path: Path, *, by: str) -> int:
-        """Store a file; the status for who sent it."""
+        """Store a file and return the DICOM status for its sender."""
         ...
 
 
 RECEIVERS: Final[set[Receiver]] = set()
-READY_S: Final = 60.0  # the library takes seconds on a small computer
+READY_S: Final = 60.0  # importing the library takes seconds on small hardware
 STOP_S: Final = 3.0
 
 
 def caller_of(model: DicomDestination) -> Message:
-    """Of the settings of a process that calls an archive: whom, as whom, and how. Raises `LinkError`."""
+    """Return the connection settings for a process that calls an archive.
+
+    Raises `LinkError` for invalid TLS files.
+    """
     if model.transport == "tls":
         try:
-            client_context(named_files(model))  # the process could only end
+            client_context(named_files(model))  # check here: the process could only exit
         except TlsFault as error:
             raise LinkError(f"TLS: {error}") from error
     return {
@@ -69,17 +72,19 @@ def caller_of(model: DicomDestination) -> Message:
 
 
 def tls_settings(model: TlsKeys) -> dict[str, str | None] | None:
-    """What a process is told."""
+    """Return the TLS file paths for the child process, or None without TLS."""
     if model.transport != "tls":
         return None
     return {"ca": model.ca, "cert": model.cert, "key_file": model.key_file}
 
 
 class DicomProcess:
-    """One process. After `lost` is done, make another."""
+    """A DICOM child process. It cannot be restarted: once `lost` is done, create a new one."""
 
     def __init__(self, settings: Message, handle: Callable[[Message], Awaitable[Message | None]]) -> None:
-        """`handle` answers what the process asks, or takes note of what it tells."""
+        """`handle` is called for each request or notification from the process, and returns the response or
+        None.
+        """
         self.lost: Final[asyncio.Future[str]] = asyncio.get_running_loop().create_future()
         self._settings: Final = settings
         self._handle: Final = handle
@@ -91,79 +96,85 @@ class DicomProcess:
         self._process: asyncio.subprocess.Process | None = None
 
     async def start(self) -> None:
-        """Return once it is ready. Raises `LinkError`."""
-        near, far = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        near.setblocking(False)
-        for one in (near, far):
-            one.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 * MESSAGE_BYTES_MAX)
-        command = python_command("-m", "drivers.dicom.child", str(far.fileno()))
+        """Start the process and wait until it is ready. Raises `LinkError`."""
+        parent_end, child_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        parent_end.setblocking(False)
+        for end in (parent_end, child_end):
+            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 * MESSAGE_BYTES_MAX)
+        command = python_command("-m", "drivers.dicom.child", str(child_end.fileno()))
         try:
             self._process = await asyncio.create_subprocess_exec(
-                *command, pass_fds=(far.fileno(),), stdin=asyncio.subprocess.DEVNULL, start_new_session=True
+                *command,
+                pass_fds=(child_end.fileno(),),
+                stdin=asyncio.subprocess.DEVNULL,
+                start_new_session=True,
             )
         except OSError as error:
-            near.close()
-            raise LinkError(f"the DICOM process does not start: {error.strerror}") from error
+            parent_end.close()
+            raise LinkError(f"cannot start the DICOM process: {error.strerror}") from error
         except asyncio.CancelledError:
-            near.close()
+            parent_end.close()
             raise
         finally:
-            far.close()
-        self._socket = near
-        asyncio.get_running_loop().add_reader(near.fileno(), self._read)
+            child_end.close()
+        self._socket = parent_end
+        asyncio.get_running_loop().add_reader(parent_end.fileno(), self._read)
         self._tell(self._settings)
         ready = self._spawn(self._ready.wait())
         try:
             async with asyncio.timeout(READY_S):
                 await asyncio.wait({ready, self.lost}, return_when=asyncio.FIRST_COMPLETED)
         except TimeoutError:
-            self.stop("it did not start in time")
+            self.stop("startup timed out")
         except asyncio.CancelledError:  # the caller has no reference to it yet
-            self.stop("its start was cancelled")
+            self.stop("startup was cancelled")
             raise
         finally:
             ready.cancel()
         if self.lost.done():
-            raise LinkError(f"the DICOM process does not start: {self.lost.result()}")
+            raise LinkError(f"cannot start the DICOM process: {self.lost.result()}")
 
     def hand_over(self, caller: socket.socket, message: Message) -> None:
-        """Give a connection to the process. Raises `LinkError`."""
+        """Pass a connection's socket to the process. Raises `LinkError`."""
         if self._socket is None:
-            raise LinkError("the DICOM process is gone")
+            raise LinkError("the DICOM process is not running")
         try:
             socket.send_fds(self._socket, [encode(message)], [caller.fileno()])
         except OSError as error:
-            raise LinkError(f"the DICOM process takes nothing: {error.strerror}") from error
+            raise LinkError(f"cannot send to the DICOM process: {error.strerror}") from error
         finally:
             caller.close()
 
     async def ask(self, message: Message) -> Message:
-        """What the process answers. Raises `LinkError`; `ProcessDied` if it crashes meanwhile."""
+        """Send a request and return the response.
+
+        Raises `LinkError`, or `ProcessDied` if the process crashes.
+        """
         number = next(self._numbers)
-        answer: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
-        self._waiting[number] = answer
+        response: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
+        self._waiting[number] = response
         try:
             self._tell({**message, "number": number})
-            return await answer
+            return await response
         finally:
             self._waiting.pop(number, None)
 
     def stop(self, reason: str, error: type[LinkError] = LinkError) -> None:
-        """End it at once. Open requests raise `error`."""
-        near, self._socket = self._socket, None
-        if near is not None:
-            asyncio.get_running_loop().remove_reader(near.fileno())
-            near.close()  # it ends by itself where it sees that
+        """Stop the process. Pending requests raise `error`."""
+        parent_end, self._socket = self._socket, None
+        if parent_end is not None:
+            asyncio.get_running_loop().remove_reader(parent_end.fileno())
+            parent_end.close()  # the process exits when it sees EOF
         if not self.lost.done():
             self.lost.set_result(reason)
-        for answer in self._waiting.values():
-            if not answer.done():
-                answer.set_exception(error(f"the DICOM process ended: {reason}"))
+        for response in self._waiting.values():
+            if not response.done():
+                response.set_exception(error(f"the DICOM process ended: {reason}"))
         if self._process is not None:
             self._spawn(self._end(self._process))
             self._process = None
 
-    # Parts
+    # Helpers
 
     @staticmethod
     async def _end(process: asyncio.subprocess.Process) -> None:
@@ -182,24 +193,24 @@ class DicomProcess:
 
     def _tell(self, message: Message) -> None:
         if self._socket is None:
-            raise LinkError("the DICOM process is gone")
+            raise LinkError("the DICOM process is not running")
         try:
             self._socket.send(encode(message))
         except OSError as error:
-            raise LinkError(f"the DICOM process takes nothing: {error.strerror}") from error
+            raise LinkError(f"cannot send to the DICOM process: {error.strerror}") from error
 
     def _read(self) -> None:
-        near = self._socket
-        while near is not None and near is self._socket:
+        parent_end = self._socket
+        while parent_end is not None and parent_end is self._socket:
             try:
-                data = near.recv(MESSAGE_BYTES_MAX)
+                data = parent_end.recv(MESSAGE_BYTES_MAX)
             except BlockingIOError:
                 return
             except OSError as error:
-                self.stop(error.strerror or "its socket failed")
+                self.stop(error.strerror or "socket error")
                 return
             if not data:
-                self.stop("it ended by itself", ProcessDied)
+                self.stop("unexpected exit", ProcessDied)
                 return
             self._take(json.loads(data))
 
@@ -207,13 +218,13 @@ class DicomProcess:
         if message.get("tell") == "ready":
             self._ready.set()
         elif "answers" in message:
-            answer = self._waiting.get(message["answers"])
-            if answer is not None and not answer.done():
-                answer.set_result(message)
+            response = self._waiting.get(message["answers"])
+            if response is not None and not response.done():
+                response.set_result(message)
         else:
             self._spawn(self._answer(message))
 
     async def _answer(self, message: Message) -> None:
-        answer = await self._handle(message)
-        if answer is not None and self._socket is not None:
-            self._tell({"answers": message["number"], **answer})
+        response = await self._handle(message)
+        if response is not None and self._socket is not None:
+            self._tell({"answers": message["number"], **response})

@@ -1,4 +1,6 @@
-"""Takes DICOM callers: looks at who calls, and hands the connection to a process that speaks DICOM."""
+"""The DICOM listener: accepts connections, checks the caller, and passes the socket to a DICOM
+child process.
+"""
 
 from __future__ import annotations
 
@@ -46,23 +48,23 @@ from gateway.core.peer_log import PeerLog
 
 _log = logging.getLogger("gateway.documents")
 
-REQUEST_S: Final = 10.0  # what a caller gets to say who it is
-IDLE_S: Final = 60.0  # then a process without callers ends
+REQUEST_S: Final = 10.0  # time allowed for a caller's association request
+IDLE_S: Final = 60.0  # idle time before a process without callers is stopped
 RETRY_S: Final = 5.0
-_WARNINGS_SHOWN: Final = 20  # the newest ones about incomplete worklist answers
+_WARNINGS_SHOWN: Final = 20  # keep the newest warnings about incomplete worklist responses
 CHUNK_BYTES: Final = 1 << 20
-REFUSED_MAX: Final = 50  # callers who are told why at the same time; others are only cut off
+REFUSED_MAX: Final = 50  # concurrent rejections with a reason; further callers are just disconnected
 
 
 class DicomReceiver:
-    """Implements `DocumentSource`."""
+    """A `DocumentSource` that receives DICOM objects."""
 
     def __init__(self, model: SourceModel) -> None:
         assert isinstance(model, DicomSource)
         self.trouble = ""
         self.title: Final = model.title
         self._intake: DocumentIntake | None = None
-        self.bound: tuple[str, int] | None = None  # where it listens now
+        self.bound: tuple[str, int] | None = None  # current listening address
         self._model: Final = model
         self._rights: Final = Rights(model.callers, model.query, model.worklist)
         self._folder = Path(tempfile.gettempdir()) / "edge-gateway-dicom"
@@ -73,26 +75,26 @@ class DicomReceiver:
         self._numbers: Final = count(1)
         self._associations: Final = Associations(model.associations, per_caller=model.per_caller)
         self._clients: Final = ClientLog(model.listen.host, model.listen.port, medium=model.transport)
-        self._refused: Final[set[int]] = set()  # who are told why, and have not hung up yet
-        self._reports = 0  # that modalities wait for
-        self._incomplete: Final[dict[str, str]] = {}  # warnings about worklist answers, by caller
+        self._refused: Final[set[int]] = set()  # rejected callers that are still connected
+        self._reports = 0  # pending commitment reports for modalities
+        self._incomplete: Final[dict[str, str]] = {}  # warnings about worklist responses, by caller
         self._peer_log: Final = PeerLog()
-        self._thread: Final = PatientThread("documents-dicom")  # the index, and objects that are fetched
+        self._thread: Final = PatientThread("documents-dicom")  # for the index and for retrieving objects
         self._index: Final = IndexKeeper(self._thread)
 
     def store_in(self, state: Path) -> None:
-        """As `KeepsFiles.store_in`: what comes in must not fill the memory."""
+        """Set the directory that buffers incoming objects on disk rather than in memory."""
         self._state = state
         self._folder = state / "dicom" / str(self._model.listen.port)
         self._index_path = self._folder.with_suffix(".index")
 
     async def run(self, intake: DocumentIntake) -> None:
-        """As `DocumentSource.run`."""
-        shutil.rmtree(self._folder, ignore_errors=True)  # of a run that was killed
+        """Listen for callers and pass their objects to `intake` until cancelled."""
+        shutil.rmtree(self._folder, ignore_errors=True)  # left behind by a killed process
         self._folder.mkdir(parents=True, mode=0o700)
         loop = asyncio.get_running_loop()
-        near = await self._bind()
-        self.bound = near.getsockname()[:2]
+        listener_socket = await self._bind()
+        self.bound = listener_socket.getsockname()[:2]
         self._intake = intake
         RECEIVERS.add(self)
         try:
@@ -101,32 +103,32 @@ class DicomReceiver:
                 if self._model.query and isinstance(intake, DocumentArchive):
                     tasks.create_task(self._index.run(self._index_path, intake))
                 while True:
-                    caller, address = await loop.sock_accept(near)
+                    caller, address = await loop.sock_accept(listener_socket)
                     tasks.create_task(self._greet(caller, plain_host(address[0]), address[1], intake))
         finally:
-            near.close()
+            listener_socket.close()
             RECEIVERS.discard(self)
             self.bound = self._intake = None
             if self._process is not None:
-                self._process.stop("the gateway stops")
+                self._process.stop("the gateway is stopping")
 
     def load(self) -> ListenerLoad:
-        """Return how many associations are open and who has called, for the health model."""
+        """Return the number of open associations and the recent callers, for the health model."""
         entrance = self._clients.entrance({}, time.monotonic_ns())
         return msgspec.structs.replace(self._associations.load(), entrance=entrance)
 
     def close(self) -> None:
-        """As `DocumentSource.close`."""
+        """Stop the worker thread and delete the temporary files."""
         self._thread.close()
         shutil.rmtree(self._folder, ignore_errors=True)
 
     def components(self, source: str) -> Iterator[Component]:
-        """Yield the query index, if there is one."""
+        """Yield the health component of the query index, if there is one."""
         if self._model.query:
             yield self._index.component(source)
 
     def warnings(self) -> tuple[str, ...]:
-        """Return a warning for each modality whose last worklist answer was incomplete."""
+        """Return a warning for each modality whose last worklist response was incomplete."""
         return tuple(self._incomplete.values())
 
     def _record_skipped(self, caller: str, skipped: int, reason: str) -> None:
@@ -135,56 +137,56 @@ class DicomReceiver:
             return
         entries = "1 entry" if skipped == 1 else f"{skipped} entries"
         self._incomplete[caller] = warning = (
-            f"the last worklist answer to {caller} left out {entries}: {reason}"
+            f"the last worklist response to {caller} omitted {entries}: {reason}"
         )
         if len(self._incomplete) > _WARNINGS_SHOWN:
             del self._incomplete[next(iter(self._incomplete))]
         if warning != previous:
-            _log.error("a worklist answer leaves out an entry", extra={"to": caller, "reason": reason})
+            _log.error("entry omitted from a worklist response", extra={"to": caller, "reason": reason})
 
     async def _bind(self) -> socket.socket:
         listen = self._model.listen
         while True:
             try:
                 if self._model.transport == "tls":
-                    server_context(named_files(self._model))  # the process could only end
-                near = bound_socket(listen.host, listen.port, Medium.TCP)
+                    server_context(named_files(self._model))  # check here: the process could only exit
+                listener_socket = bound_socket(listen.host, listen.port, Medium.TCP)
             except (OSError, TlsFault) as error:
                 reason = explain(error) if isinstance(error, OSError) else f"TLS: {error}"
                 self.trouble = f"cannot listen on {listen}: {reason}"
                 await asyncio.sleep(RETRY_S)
             else:
                 self.trouble = ""
-                return near
+                return listener_socket
 
-    # One caller
+    # Handling one connection
 
     async def _greet(self, caller: socket.socket, host: str, port: int, intake: DocumentIntake) -> None:
         model = self._model
         with contextlib.ExitStack() as closing:
             closing.callback(caller.close)
-            is_plain = model.transport == "tcp"
+            is_unencrypted = model.transport == "tcp"
             number = next(self._numbers)
-            is_one_too_many = not self._associations.admit(number, caller, host, time.monotonic_ns())
-            if is_one_too_many and len(self._refused) >= REFUSED_MAX:
+            is_over_limit = not self._associations.admit(number, caller, host, time.monotonic_ns())
+            if is_over_limit and len(self._refused) >= REFUSED_MAX:
                 return
-            if is_one_too_many and is_plain:
+            if is_over_limit and is_unencrypted:
                 await self._turn_away(caller, host, "", Rejection.LIMIT)
                 return
             with self._associations.greeting(number):
                 calling = ""
                 try:
-                    head = await _peek(caller, REQUEST_HEAD_BYTES if is_plain else 1)
-                    request = read_request(head) if is_plain else None
+                    head = await _peek(caller, REQUEST_HEAD_BYTES if is_unencrypted else 1)
+                    request = read_request(head) if is_unencrypted else None
                 except (OSError, ValueError, TimeoutError) as error:
-                    reason = str(error) or f"said nothing for {REQUEST_S:g} s"
-                    if not is_one_too_many and number not in self._associations:
-                        reason = "sent no request, and room was needed for another caller"
+                    reason = str(error) or f"sent no request within {REQUEST_S:g} s"
+                    if not is_over_limit and number not in self._associations:
+                        reason = "sent no request and was evicted for another caller"
                     self._say(host, reason, type(error).__name__)
                     return
-                if not is_one_too_many and not self._associations.heard(number, time.monotonic_ns()):
+                if not is_over_limit and not self._associations.heard(number, time.monotonic_ns()):
                     return
-                if request is not None:  # behind TLS the process looks at the titles
+                if request is not None:  # with TLS, the process checks the titles
                     calling = request.calling
                     if model.title is not None and request.called != model.title:
                         await self._turn_away(caller, host, calling, Rejection.CALLED_TITLE)
@@ -194,7 +196,7 @@ class DicomReceiver:
                     return
                 try:
                     process = await self._started(intake)
-                    if is_one_too_many:  # behind TLS only the process can say so
+                    if is_over_limit:  # with TLS, only the process can send the rejection
                         self._refused.add(number)
                         self._say(host, _refusal("", Rejection.LIMIT))
                     else:
@@ -205,38 +207,43 @@ class DicomReceiver:
                         "host": host,
                         "port": port,
                         "handshake_s": REQUEST_S,
-                        "is_one_too_many": is_one_too_many,
-                        "has_committing_archive": bool(COMMITTING),  # a reload may change that
+                        "is_one_too_many": is_over_limit,
+                        "has_committing_archive": bool(COMMITTING),  # a reload may change this
                     }
-                    closing.pop_all()  # the process has it
+                    closing.pop_all()  # the process now owns the socket
                     process.hand_over(caller, message)
                 except LinkError as error:
                     self._say(host, str(error))
 
-    async def _turn_away(self, caller: socket.socket, host: str, calling: str, why: Rejection) -> None:
-        """The caller hangs up then (PS3.8, 9.2.3). If we did, the reason could be lost on its way."""
-        self._say(host, _refusal(calling, why))
-        self._clients.refused(host, "its association is rejected")
+    async def _turn_away(self, caller: socket.socket, host: str, calling: str, rejection: Rejection) -> None:
+        """Send a rejection and wait for the caller to disconnect (PS3.8, 9.2.3).
+
+        Closing the connection first could cause the rejection to be lost.
+        """
+        self._say(host, _refusal(calling, rejection))
+        self._clients.refused(host, "association rejected")
         number, loop = next(self._numbers), asyncio.get_running_loop()
         self._refused.add(number)
         try:
             async with asyncio.timeout(REQUEST_S):
                 await loop.sock_recv(
                     caller, CHUNK_BYTES
-                )  # nobody reads an answer that comes before the request
-                await loop.sock_sendall(caller, reject(why))
+                )  # callers ignore a response that precedes their request
+                await loop.sock_sendall(caller, reject(rejection))
                 while await loop.sock_recv(caller, CHUNK_BYTES):
-                    """The rest of the request."""
+                    """Discard the rest of the request."""
         except (OSError, TimeoutError):
-            """It has been told."""
+            """Nothing more can be sent to this caller."""
         finally:
             self._refused.discard(number)
 
     def _say(self, host: str, reason: str, topic: str = "") -> None:
         if self._peer_log.is_due(host, topic or reason, time.monotonic_ns()):
-            _log.warning("a DICOM association was refused, said once", extra={"peer": host, "reason": reason})
+            _log.warning(
+                "DICOM association rejected (repeats are not logged)", extra={"peer": host, "reason": reason}
+            )
 
-    # The process
+    # The child process
 
     async def _started(self, intake: DocumentIntake) -> DicomProcess:
         async with self._starting:
@@ -255,11 +262,15 @@ class DicomReceiver:
                     "state": str(self._state),
                     "timeout_s": model.timeout_ns / 1e9,
                     "commit_within_s": model.commit_within_ns / 1e9,
-                    "report_to": [(title, one.host, one.port) for title, one in model.report_to.items()],
+                    "report_to": [
+                        (title, address.host, address.port) for title, address in model.report_to.items()
+                    ],
                     "associations_max": model.associations,
                     "tls": tls_settings(model),
                     "index": str(self._index_path) if model.query else "",
-                    "destinations": [(title, one.host, one.port) for title, one in model.move_to.items()],
+                    "destinations": [
+                        (title, address.host, address.port) for title, address in model.move_to.items()
+                    ],
                 }
                 process = DicomProcess(settings, lambda message: self._handle(message, intake))
                 await process.start()
@@ -277,10 +288,10 @@ class DicomReceiver:
             await asyncio.sleep(IDLE_S / 4)
             idle = 0 if len(self._associations) or self._reports else idle + 1
             if idle >= 4 and self._process is not None and not self._process.lost.done():
-                self._process.stop("nobody calls")
+                self._process.stop("idle")
 
     async def _handle(self, message: Message, intake: DocumentIntake) -> Message | None:
-        """Store an object; only then its sender is told."""
+        """Handle a message from the DICOM process. An object is stored before its sender gets a response."""
         if message.get("tell") == "gone":
             self._associations.end(message["caller"])
             self._refused.discard(message["caller"])
@@ -289,7 +300,7 @@ class DicomReceiver:
             return None
         if message.get("tell") == "unwritable":
             if message["reason"] != self.trouble:
-                _log.warning("DICOM objects cannot be received", extra={"reason": message["reason"]})
+                _log.warning("cannot receive DICOM objects", extra={"reason": message["reason"]})
             self.trouble = message["reason"]
             return None
         if message.get("tell") == "skipped":
@@ -313,13 +324,13 @@ class DicomReceiver:
         return {"status": await self.take(Path(message["path"]), by=message["by"])}
 
     async def take(self, path: Path, *, by: str) -> int:
-        """As `Receiver.take`."""
+        """Store a received file and return the DICOM status for its sender."""
         if self._intake is None:
             return OUT_OF_RESOURCES
         try:
             await self._intake.accept(_chunks(path), sender=by, is_repetition_possible=True)
         except ValueError as error:
-            _log.warning("a DICOM object was refused", extra={"from": by, "reason": str(error)})
+            _log.warning("DICOM object rejected", extra={"from": by, "reason": str(error)})
             return DOES_NOT_FIT
         except (StorageError, OSError) as error:
             self.trouble = str(error)
@@ -329,7 +340,7 @@ class DicomReceiver:
         return SUCCESS
 
     async def _fetch(self, message: Message, intake: DocumentIntake) -> Message:
-        """An object as a file, which the process deletes."""
+        """Write a stored object to a temporary file, which the DICOM process deletes."""
         assert isinstance(intake, DocumentArchive)
         document, by = message["document"], message["by"]
         path = self._folder / f"{document.replace('/', '-')}-{next(self._numbers)}.out"
@@ -341,7 +352,7 @@ class DicomReceiver:
 
         try:
             await self._thread.run(write)
-        except OSError:  # there is no room for a copy now
+        except OSError:  # no disk space for a copy right now
             path.unlink(missing_ok=True)
             return {}
         except StorageError:
@@ -351,12 +362,12 @@ class DicomReceiver:
         return {"path": str(path)}
 
 
-def _refusal(calling: str, why: Rejection) -> str:
-    return f"{calling or 'a caller'} was refused: {why.name.lower().replace('_', ' ')}"
+def _refusal(calling: str, rejection: Rejection) -> str:
+    return f"{calling or 'a caller'} was rejected: {rejection.name.lower().replace('_', ' ')}"
 
 
 def _texts(callers: Mapping[str, Iterable[Network]]) -> dict[str, list[str]]:
-    return {title: [str(one) for one in networks] for title, networks in callers.items()}
+    return {title: [str(network) for network in networks] for title, networks in callers.items()}
 
 
 def _chunks(path: Path) -> Iterator[bytes]:
@@ -366,10 +377,10 @@ def _chunks(path: Path) -> Iterator[bytes]:
 
 
 async def _peek(caller: socket.socket, size: int) -> bytes:
-    """The first bytes, which stay in the socket. Raises TimeoutError and `OSError`."""
+    """Return the first bytes without removing them from the socket. Raises TimeoutError or `OSError`."""
     loop, ready = asyncio.get_running_loop(), asyncio.Event()
     caller.setblocking(False)
-    caller.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size)  # or each octet would wake us
+    caller.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size)  # avoid a wake-up for each byte
     loop.add_reader(caller.fileno(), ready.set)
     try:
         async with asyncio.timeout(REQUEST_S):

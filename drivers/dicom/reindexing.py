@@ -1,7 +1,7 @@
-"""Reads indexed attributes from the stored objects again.
+"""Decodes the indexed attributes again from the stored objects.
 
 The journal keeps the attributes as they were decoded when an object arrived. Older releases decoded ISO 2022
-code extensions wrongly, so an index that is built from the journal alone would keep those errors.
+code extensions incorrectly, so an index built from the journal alone would keep those errors.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from gateway.core.errors import StorageError
 
 _log = logging.getLogger("gateway.documents")
 
-READER: Final = "the query index"  # in the audit
+READER: Final = "the query index"  # the reader's name in the audit log
 
 
 def decoded_again(archive: DocumentArchive, document: ArchivedDocument) -> ArchivedDocument:
@@ -34,7 +34,7 @@ def decoded_again(archive: DocumentArchive, document: ArchivedDocument) -> Archi
         data_set = kind.look(data)
     except (StorageError, ValueError) as error:
         _log.warning(
-            "a DICOM object cannot be read again: the index keeps its stored attributes",
+            "cannot reread a DICOM object: the index keeps its stored attributes",
             extra={"document": document.id, "reason": type(error).__name__},
         )
         return document

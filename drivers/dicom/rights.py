@@ -1,4 +1,4 @@
-"""Which services a caller gets, by its title together with its address or the name in its certificate."""
+"""Authorises DICOM services by the caller's AE title together with its address or certificate name."""
 
 from __future__ import annotations
 
@@ -7,25 +7,26 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
 Callers: TypeAlias = Mapping[str, Iterable[object]]
-"""Titles → networks and names in certificates, or none for everybody with this title."""
+"""The allowed networks and certificate names by AE title. An empty list allows any caller with that title."""
 
 
 class Caller(NamedTuple):
-    """Who calls."""
+    """The identity of a calling application entity."""
 
     title: str
     host: str
     names: frozenset[str] = frozenset()  # DNS names in its certificate
 
     def __str__(self) -> str:
-        """`SCANNER2 at 10.0.3.9`, for the audit."""
+        """Return a text for the audit log, such as `SCANNER2 at 10.0.3.9`."""
         return f"{self.title} at {self.host}"
 
 
 class Rights:
-    """`callers` may send, or anybody where there are none; `query` may search and fetch.
+    """The permissions of a source's callers.
 
-    `worklist`: modalities that may ask for what is to be done, and say what they do.
+    `callers` may send objects; if it is empty, every caller may. `query` may query and retrieve. `worklist`
+    may query the worklist and report performed procedure steps.
     """
 
     def __init__(self, callers: Callers, query: Callers, worklist: Callers) -> None:
@@ -34,19 +35,19 @@ class Rights:
         self._worklist: Final = _read(worklist)
 
     def may_send(self, caller: Caller) -> bool:
-        """C-STORE."""
+        """Return whether the caller may use C-STORE."""
         return not self._callers or _is_among(self._callers, caller)
 
     def may_search(self, caller: Caller) -> bool:
-        """C-FIND, C-GET and C-MOVE."""
+        """Return whether the caller may use C-FIND, C-GET and C-MOVE."""
         return _is_among(self._query, caller)
 
     def may_work(self, caller: Caller) -> bool:
-        """The worklist, and performed procedure steps."""
+        """Return whether the caller may query the worklist and report performed procedure steps."""
         return _is_among(self._worklist, caller)
 
     def may_call(self, caller: Caller) -> bool:
-        """C-ECHO, and everything else that it may."""
+        """Return whether the caller may use any service, which also permits C-ECHO."""
         return any(may(caller) for may in (self.may_send, self.may_search, self.may_work))
 
 
@@ -54,7 +55,7 @@ _Places: TypeAlias = list[ipaddress.IPv4Network | ipaddress.IPv6Network | str]
 
 
 def _read(callers: Callers) -> dict[str, _Places]:
-    return {title: [_read_place(str(one)) for one in places] for title, places in callers.items()}
+    return {title: [_read_place(str(origin)) for origin in origins] for title, origins in callers.items()}
 
 
 def _read_place(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network | str:
@@ -65,8 +66,8 @@ def _read_place(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network | st
 
 
 def _is_among(callers: Mapping[str, _Places], caller: Caller) -> bool:
-    places = callers.get(caller.title.strip())
-    if not places:
-        return places is not None
+    origins = callers.get(caller.title.strip())
+    if not origins:
+        return origins is not None
     address = ipaddress.ip_address(caller.host.partition("%")[0])
-    return any(one in caller.names if isinstance(one, str) else address in one for one in places)
+    return any(origin in caller.names if isinstance(origin, str) else address in origin for origin in origins)

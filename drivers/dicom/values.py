@@ -12,7 +12,7 @@ from drivers.dicom.wire.attributes import ATTRIBUTES
 from drivers.dicom.wire.dataset import CHARACTER_SET, MAGIC, NUMBERS, PREAMBLE_BYTES, DataSet, read
 from gateway.core.document_values import PopulatedValue, Step
 
-_KNOWN: Final = {one.tag: (keyword, one.vr) for keyword, one in ATTRIBUTES.items()}
+_KNOWN: Final = {attribute.tag: (keyword, attribute.vr) for keyword, attribute in ATTRIBUTES.items()}
 _BINARY: Final = frozenset({"AT", "OB", "OD", "OF", "OL", "OV", "OW"})
 _NAME_PART: Final = re.compile(r"[^=^]+")
 _META_END: Final = 0x0003_0000
@@ -21,9 +21,9 @@ _EXPLICIT_HEAD: Final = bytes(PREAMBLE_BYTES) + MAGIC + b"\x02\x00\x10\x00UI\x14
 
 
 def populated_values(data: bytes) -> Iterator[PopulatedValue]:
-    """Yield each value, and each component of a name. Sequences, pixels and the file's header are left out.
+    """Yield each value and each component of a name, skipping sequences, pixel data and the file header.
 
-    An attribute without a keyword in `wire/attributes.py` has its tag as step, such as `00181063`.
+    An attribute without a keyword in `wire/attributes.py` uses its tag as the path step, such as `00181063`.
     """
     data_set = read(data)
     texts = {tag: _texts(data_set, tag) for tag in data_set.elements if tag >= _META_END}
@@ -33,7 +33,11 @@ def populated_values(data: bytes) -> Iterator[PopulatedValue]:
         keyword = _KNOWN[tag][0] if tag in _KNOWN else ""
         name = keyword or f"({tag >> 16:04X},{tag & 0xFFFF:04X})"
         for index, value in enumerate(values):
-            spans = [one.span() for one in _NAME_PART.finditer(value)] if vr == "PN" else [(0, len(value))]
+            spans = (
+                [component.span() for component in _NAME_PART.finditer(value)]
+                if vr == "PN"
+                else [(0, len(value))]
+            )
             for span in spans:
                 if (text := value[slice(*span)]).strip():
                     steps = (Step(keyword or f"{tag:08X}", index + 1),)
@@ -46,7 +50,7 @@ def _texts(data_set: DataSet, tag: int) -> tuple[str, list[str]]:
     vr = element.vr or (_KNOWN[tag][1] if tag in _KNOWN else "UN")
     if vr in _BINARY:
         return vr, [f"{len(element.value)} bytes"] if element.value else []
-    return vr, [str(one) for one in data_set.values(tag, vr)]
+    return vr, [str(value) for value in data_set.values(tag, vr)]
 
 
 def _replaced(
@@ -63,7 +67,7 @@ def _replaced(
     changed = values.copy()
     changed[index] = values[index][: span[0]] + text + values[index][span[1] :]
     elements = {**encoded, tag: _encoded(tag, vr, changed)}
-    return _EXPLICIT_HEAD + b"".join(elements[one] for one in sorted(elements))
+    return _EXPLICIT_HEAD + b"".join(elements[element_tag] for element_tag in sorted(elements))
 
 
 def _encoded(tag: int, vr: str, values: list[str]) -> bytes:

@@ -1,4 +1,6 @@
-"""Keeps objects with the same SOP Instance UID in order: an archive keeps the version that comes last."""
+"""Keeps objects with the same SOP Instance UID in order, because an archive keeps the last version it
+receives.
+"""
 
 from __future__ import annotations
 
@@ -9,19 +11,19 @@ from drivers.dicom.wire.dataset import read
 from gateway.core.document_transport import OutgoingDocument
 
 HEAD_BYTES: Final = 1 << 20
-MISSED_ROUNDS_MAX: Final = 3  # then the earlier version has left the queue: operators remove without notice
+MISSED_ROUNDS_MAX: Final = 3  # then assume that an operator removed the earlier version from the queue
 _STORED_INSTANCE, _INSTANCE, _SERIES = 0x0002_0003, 0x0008_0018, 0x0020_000E
 
 
 class Identity(NamedTuple):
-    """The UIDs of an object; empty if unknown."""
+    """The instance and series UIDs of an object, or empty strings if unknown."""
 
     instance: str = ""
     series: str = ""
 
 
 def identity_of(document: OutgoingDocument) -> Identity:
-    """Read the UIDs. Blocks, and raises `StorageError`."""
+    """Read an object's UIDs. Blocks, and may raise `StorageError`."""
     head = b""
     for chunk in document.chunks():
         head += chunk
@@ -29,40 +31,40 @@ def identity_of(document: OutgoingDocument) -> Identity:
             break
     for below in (_SERIES + 1, _INSTANCE + 1):
         try:
-            found = read(head, below=below)
+            data_set = read(head, below=below)
         except ValueError:  # the sending process reports what is wrong with the object
             continue
-        instance = found.values(_INSTANCE, "UI") or found.values(_STORED_INSTANCE, "UI") or ("",)
-        return Identity(str(instance[0]), str((found.values(_SERIES, "UI") or ("",))[0]))
+        instance = data_set.values(_INSTANCE, "UI") or data_set.values(_STORED_INSTANCE, "UI") or ("",)
+        return Identity(str(instance[0]), str((data_set.values(_SERIES, "UI") or ("",))[0]))
     return Identity()
 
 
 @dataclass(slots=True)
 class Version:
-    """An object that is still queued although later ones are being sent."""
+    """An object that is still queued while later ones are being sent."""
 
     digest: str
-    is_awaited: bool = False  # its storage commitment is open, so it is not retried
+    is_awaited: bool = False  # storage commitment is pending, so it is not retried
     last_turn: int = 0
-    missed_rounds: int = 0  # retries of a later version since its own last one
+    missed_rounds: int = 0  # retries of a later version since this one was last tried
 
 
 class OpenVersions:
-    """The unsettled objects of one destination, by SOP Instance UID and in queue order."""
+    """The unresolved objects of one destination, by SOP Instance UID and in queue order."""
 
     def __init__(self) -> None:
         self._open: Final[dict[str, dict[str, Version]]] = {}
         self._turn = 0
 
     def must_wait(self, instance: str, document: OutgoingDocument) -> bool:
-        """Return whether an earlier, different version is unsettled. Call it once for each attempt."""
+        """Return whether an earlier, different version is unresolved. Call this once for each attempt."""
         versions = self._open.get(instance, {})
-        own = versions.get(document.id)
+        current = versions.get(document.id)
         must_wait = False
         for id_, earlier in list(versions.items()):
-            if earlier is own:
+            if earlier is current:
                 break
-            if own is not None and not earlier.is_awaited and earlier.last_turn < own.last_turn:
+            if current is not None and not earlier.is_awaited and earlier.last_turn < current.last_turn:
                 earlier.missed_rounds += 1
             if earlier.missed_rounds >= MISSED_ROUNDS_MAX * len(versions):
                 del versions[id_]
@@ -79,7 +81,7 @@ class OpenVersions:
         return version
 
     def settle(self, instance: str, document_id: str) -> None:
-        """Record that the object is delivered or refused."""
+        """Record that the object was delivered or rejected."""
         versions = self._open.get(instance, {})
         versions.pop(document_id, None)
         if not versions:

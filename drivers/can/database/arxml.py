@@ -1,6 +1,7 @@
-"""ARXML files with faulty messages: cantools' own loaders, with which one costs only itself.
+"""Subclasses of cantools' ARXML loaders that skip an invalid message and load the rest.
 
-cantools refuses the whole file. Such files have megabytes: to read each message alone would take too long.
+cantools itself rejects the whole file. ARXML files are megabytes in size, so parsing each message separately
+would take too long.
 """
 
 from __future__ import annotations
@@ -15,15 +16,22 @@ from cantools.database.can.formats.arxml.system_loader import SystemLoader
 
 
 class ArxmlFault(NamedTuple):
-    """`message`: the one that is left out; empty where only senders, receivers or the like are."""
+    """An error in an ARXML file.
+
+    `message` names the skipped message. It is empty if only senders, receivers or similar details were
+    skipped.
+    """
 
     message: str
     error: Exception
 
 
 def load_arxml(text: str) -> tuple[list[Any], list[ArxmlFault]]:
-    """cantools' messages, and what it refuses. Raises what its parsers happen to raise."""
-    root = ElementTree.fromstring(text)  # noqa: S314 - cantools has parsed it the same way
+    """Return the cantools messages and the errors found while loading.
+
+    Exceptions from cantools' parsers propagate.
+    """
+    root = ElementTree.fromstring(text)  # noqa: S314 - cantools has already parsed this text the same way
     loader = (_Extract if is_ecu_extract(root) else _System)(root)
     return [*loader.load().messages], loader.faults
 
@@ -34,19 +42,21 @@ class _System(SystemLoader):
         super().__init__(root, strict=False)
 
     def _load_messages(self, package_list: Any) -> list[Any]:
-        found = super()._load_messages(package_list)  # type: ignore[no-untyped-call]  # cantools' are
-        return [one for one in found if one is not None]
+        # cantools is untyped
+        messages = super()._load_messages(package_list)  # type: ignore[no-untyped-call]
+        return [message for message in messages if message is not None]
 
     def _load_message(self, bus_name: Any, can_frame_triggering: Any) -> Any:
         try:
-            return super()._load_message(bus_name, can_frame_triggering)  # type: ignore[no-untyped-call]  # as above
-        except Exception as error:  # noqa: BLE001 - it raises anything
+            # as above
+            return super()._load_message(bus_name, can_frame_triggering)  # type: ignore[no-untyped-call]
+        except Exception as error:  # noqa: BLE001 - cantools can raise any exception
             frame = self._text(can_frame_triggering, "FRAME-REF").rpartition("/")[2]
             name = frame or self._text(can_frame_triggering, "SHORT-NAME") or "?"
             self.faults.append(ArxmlFault(name, error))
             return None
 
-    # What follows looks at the parts of messages again, also of those that are left out.
+    # These steps visit the parts of all messages again, including the skipped ones.
 
     def _load_senders_and_receivers(self, package_list: Any, messages: Any) -> None:
         self._try(super()._load_senders_and_receivers, package_list, messages)
@@ -57,7 +67,7 @@ class _System(SystemLoader):
     def _try(self, load: Callable[[Any, Any], None], package_list: Any, messages: Any) -> None:
         try:
             load(package_list, messages)
-        except Exception as error:  # noqa: BLE001 - as above
+        except Exception as error:  # noqa: BLE001 - cantools can raise any exception
             if not self.faults:
                 self.faults.append(ArxmlFault("", error))
 
@@ -72,8 +82,8 @@ class _Extract(EcuExtractLoader):
 
     def load_message(self, com_i_pdu: Any) -> Any:
         try:
-            return super().load_message(com_i_pdu)  # type: ignore[no-untyped-call]  # as above
-        except Exception as error:  # noqa: BLE001 - as above
-            name = next((one.text for one in com_i_pdu if one.tag.endswith("}SHORT-NAME")), None)
+            return super().load_message(com_i_pdu)  # type: ignore[no-untyped-call]  # cantools is untyped
+        except Exception as error:  # noqa: BLE001 - cantools can raise any exception
+            name = next((child.text for child in com_i_pdu if child.tag.endswith("}SHORT-NAME")), None)
             self.faults.append(ArxmlFault(name or "?", error))
             return None

@@ -1,4 +1,7 @@
-"""What is wrong with a message of a database. Signals that nobody can read are left out, others are told."""
+"""Validation of database messages.
+
+Signals that cannot be decoded are dropped; other problems are warnings.
+"""
 
 from __future__ import annotations
 
@@ -12,101 +15,112 @@ from drivers.can.database.overlaps import UsedBits
 from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, STANDARD_MASK
 
 FLOAT_LENGTHS: Final = (16, 32, 64)
-BITS_MAX: Final = 8 * 1785  # of a message with the transport protocol of J1939-21
+BITS_MAX: Final = 8 * 1785  # longest message of the J1939-21 transport protocol
 
 
-def checked(message: Message, places: Mapping[str, str]) -> tuple[Message | None, list[DatabaseFault]]:
-    """The message without faulty signals, and all faults. `places`: of its signals, by name."""
+def checked(message: Message, locations: Mapping[str, str]) -> tuple[Message | None, list[DatabaseFault]]:
+    """Return the message without its invalid signals, and all problems found.
+
+    The message is None if its identifier is invalid. `locations` maps each signal name to its location in the
+    file.
+    """
     identifier = message.identifier
     most = EXTENDED_MASK if identifier & EXTENDED else STANDARD_MASK
     if not 0 <= identifier & ~EXTENDED <= most:
-        fault = DatabaseFault(
+        problem = DatabaseFault(
             message.place,
             f"the identifier {identifier & ~EXTENDED:#x} of {message.name}",
-            f"one up to {most:#x}" + ("" if identifier & EXTENDED else ", or 2147483648 added for 29 bits"),
+            f"an identifier up to {most:#x}"
+            + ("" if identifier & EXTENDED else ", or the identifier plus 2147483648 for 29 bits"),
             message.name,
         )
-        return None, [fault]
-    faults: list[DatabaseFault] = []
-    kept: dict[str, Signal] = {}
+        return None, [problem]
+    problems: list[DatabaseFault] = []
+    valid: dict[str, Signal] = {}
     for signal in message.signals:
-        if signal.name in kept and (both := _merged(kept[signal.name], signal)) is not None:
-            kept[signal.name] = both
+        if signal.name in valid and (merged := _merged(valid[signal.name], signal)) is not None:
+            valid[signal.name] = merged
             continue
-        wrong = _wrong(signal, kept)
-        if wrong is None:
-            kept[signal.name] = signal
+        error = _wrong(signal, valid)
+        if error is None:
+            valid[signal.name] = signal
         else:
-            faults.append(DatabaseFault(places[signal.name], *wrong, f"{message.name}.{signal.name}"))
-    faults += _without_multiplexer(message, kept, places)
-    faults += _told(message, tuple(kept.values()), places)
-    return msgspec.structs.replace(message, signals=tuple(kept.values())), faults
+            problems.append(DatabaseFault(locations[signal.name], *error, f"{message.name}.{signal.name}"))
+    problems += _without_multiplexer(message, valid, locations)
+    problems += _told(message, tuple(valid.values()), locations)
+    return msgspec.structs.replace(message, signals=tuple(valid.values())), problems
 
 
-def _merged(one: Signal, other: Signal) -> Signal | None:
-    """Some files repeat a signal for each multiplexer value that has it."""
-    first, second = one.selection, other.selection
+def _merged(signal: Signal, other: Signal) -> Signal | None:
+    """Merge two definitions of a signal that differ only in their multiplexer values, or return None.
+
+    Some files repeat a signal for each multiplexer value that selects it.
+    """
+    first, second = signal.selection, other.selection
     if first is None or second is None or first.multiplexer != second.multiplexer:
         return None
-    if msgspec.structs.replace(other, selection=first) != one:
+    if msgspec.structs.replace(other, selection=first) != signal:
         return None
     selection = Selection(first.multiplexer, first.ranges + second.ranges)
-    return msgspec.structs.replace(one, selection=selection)
+    return msgspec.structs.replace(signal, selection=selection)
 
 
 def _wrong(signal: Signal, others: dict[str, Signal]) -> tuple[str, str] | None:
     if signal.start + signal.length > BITS_MAX:
         found = f"{signal.name} of {signal.length} bits from bit {signal.start}"
-        return found, f"an end within {BITS_MAX} bits, as the longest messages have them"
+        return found, f"a signal that ends within {BITS_MAX} bits, the maximum message length"
     if signal.length <= 0:
         return f"{signal.name} of {signal.length} bits", "at least one bit"
     if signal.is_float and signal.length not in FLOAT_LENGTHS:
-        return f"the floating-point number {signal.name} of {signal.length} bits", "16, 32 or 64 bits"
+        return f"the floating-point signal {signal.name} of {signal.length} bits", "16, 32 or 64 bits"
     if signal.scale == 0:
-        return f"{signal.name} with a scale of 0", "another number"
+        return f"{signal.name} with a scale of 0", "a non-zero scale"
     if signal.name in others:
         return f"{signal.name} twice", "each signal once"
     return None
 
 
 def _without_multiplexer(
-    message: Message, kept: dict[str, Signal], places: Mapping[str, str]
+    message: Message, valid: dict[str, Signal], locations: Mapping[str, str]
 ) -> list[DatabaseFault]:
-    """Take out those of which nobody can say when they are there: in a circle, too."""
-    faults = []
-    for name, signal in list(kept.items()):
+    """Remove signals whose multiplexer is missing, a float or circular, and return a problem for each."""
+    problems = []
+    for name, signal in list(valid.items()):
         above, seen = signal, {name}
         while above.selection is not None:
-            multiplexer = kept.get(above.selection.multiplexer)
+            multiplexer = valid.get(above.selection.multiplexer)
             if multiplexer is None or multiplexer.name in seen or multiplexer.is_float:
                 found = f"{name}, multiplexed by {above.selection.multiplexer or 'nothing'}"
                 expected = "another signal of the message as its multiplexer"
-                faults.append(DatabaseFault(places[name], found, expected, f"{message.name}.{name}"))
+                problems.append(DatabaseFault(locations[name], found, expected, f"{message.name}.{name}"))
                 break
             above = multiplexer
             seen.add(above.name)
-    for fault in faults:
-        del kept[fault.about.removeprefix(f"{message.name}.")]
-    return faults
+    for problem in problems:
+        del valid[problem.about.removeprefix(f"{message.name}.")]
+    return problems
 
 
-def _told(message: Message, signals: tuple[Signal, ...], places: Mapping[str, str]) -> list[DatabaseFault]:
-    """What works all the same."""
-    faults = []
+def _told(message: Message, signals: tuple[Signal, ...], locations: Mapping[str, str]) -> list[DatabaseFault]:
+    """Return warnings for signals that exceed the message length or overlap. These signals stay usable."""
+    problems = []
     used = UsedBits()
     for signal in signals:
         if signal.end > message.length:
             found = f"{signal.name}, which ends in byte {signal.end}"
-            expected = f"an end within the {message.length} bytes of {message.name}; shorter frames lack it"
-            faults.append(DatabaseFault(places[signal.name], found, expected, is_warning=True))
+            expected = (
+                f"a signal within the {message.length} bytes of {message.name}; it is missing from "
+                "shorter frames"
+            )
+            problems.append(DatabaseFault(locations[signal.name], found, expected, is_warning=True))
         if (other := used.add(signal, bits_of(signal))) is not None:
             found = f"{signal.name}, whose bits overlap {other.name}"
-            faults.append(DatabaseFault(places[signal.name], found, "bits of its own", is_warning=True))
-    return faults
+            problems.append(DatabaseFault(locations[signal.name], found, "no overlap", is_warning=True))
+    return problems
 
 
 def bits_of(signal: Signal) -> int:
-    """Its bits as a mask: bit 0 is the lowest of the first byte."""
+    """Return the signal's bits as a mask, where bit 0 is the least significant bit of the first byte."""
     if not signal.is_big_endian:
         return (1 << signal.length) - 1 << signal.start
     mask = 0

@@ -1,6 +1,6 @@
-"""DBC files to messages. What is faulty is left out and told with its line; the rest works.
+"""Tolerant DBC parser. Invalid definitions are skipped and reported with their line number.
 
-Such files are written by many tools and by hand. Common parsers refuse a whole file for one line.
+DBC files are written by many tools and by hand, and common parsers reject a whole file for one bad line.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from drivers.can.wire.frame import EXTENDED
 from gateway.config.scalars import shown
 
 FAULTS_MAX: Final = 200
-STATEMENT_MAX: Final = 100_000  # characters: a value table with thousands of names
+STATEMENT_MAX: Final = 100_000  # in characters; enough for a value table with thousands of names
 
 _NUMBER: Final = r"[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?"
-# Each character can be taken in one way only, so that nothing is tried twice. `(…)*+` would say so,
-# but Python 3.11.2, which Debian 12 has, matches it wrongly.
+# Each character can match in only one way, which avoids backtracking. The possessive `(…)*+` would enforce
+# that, but Python 3.11.2 (Debian 12) matches it incorrectly.
 _TEXT: Final = r'"((?:[^"\\]++|\\"(?!\s*;)|\\(?!"(?!\s*;)))*)"'
 
 _BLANK: Final = re.compile(r"(?:\s++|//[^\n]*+)*")
@@ -75,14 +75,14 @@ _UNUSED: Final = frozenset(
     }
 )
 _NO_NODES: Final = frozenset({"", "Vector__XXX", "XXX"})
-_NO_MESSAGE: Final = "VECTOR__INDEPENDENT_SIG_MSG"  # signals that belong to none
+_NO_MESSAGE: Final = "VECTOR__INDEPENDENT_SIG_MSG"  # pseudo-message for signals that belong to no message
 _WHOLE_MAX: Final = 1 << 53
 
-_Place = tuple[int, str]  # number of the message as the file has it, short name of the signal
+_Place = tuple[int, str]  # (message ID as written in the file, short name of the signal)
 
 
 class _Draft(msgspec.Struct):
-    """A message as its line has it; the rest of the file says more."""
+    """A message as defined by its BO_ and SG_ lines, before comments and attributes are applied."""
 
     number: int
     name: str
@@ -95,7 +95,7 @@ class _Draft(msgspec.Struct):
 
 
 def read_dbc(text: str, file: str) -> Database:
-    """All messages of the file. Never raises, whatever the text."""
+    """Parse the text of a DBC file. Errors are returned in the database's `problems` and never raised."""
     return _Reader(text, file).database()
 
 
@@ -129,26 +129,30 @@ class _Reader:
             at = blank.end()
             if len(self._faults) >= FAULTS_MAX:
                 self._fault(
-                    at, f"{FAULTS_MAX} faults before it", "a DBC file; the rest is left out", about=""
+                    at, f"{FAULTS_MAX} errors before this line", "a DBC file; the rest is skipped", about=""
                 )
                 break
             at = self._statement(at)
         messages = [message for draft in self._drafts for message in self._message(draft)]
-        for place, (where, _) in self._labels.items():
-            self._fault(where, f"values of a signal {place[1]} that is not there", "no such line", about="")
-        return Database(messages, sorted(self._faults, key=lambda one: int(one.place.rpartition(":")[2])))
+        for key, (offset, _) in self._labels.items():
+            self._fault(
+                offset, f"a value table for the unknown signal {key[1]}", "a defined signal", about=""
+            )
+        return Database(
+            messages, sorted(self._faults, key=lambda problem: int(problem.place.rpartition(":")[2]))
+        )
 
     def _fault(self, at: int, found: str, expected: str, *, about: str, is_warning: bool = False) -> None:
-        place = f"{self._file}:{self._lines.number(at)}"
-        self._faults.append(DatabaseFault(place, found, expected, about, is_warning or not about))
+        location = f"{self._file}:{self._lines.number(at)}"
+        self._faults.append(DatabaseFault(location, found, expected, about, is_warning or not about))
 
     # Statements
 
     def _statement(self, at: int) -> int:
-        """Read one; where the next may begin."""
-        found = _WORD.match(self._text, at)
-        word = "" if found is None else found[0]
-        match word:
+        """Parse the statement at offset `at` and return the offset after it."""
+        matched = _WORD.match(self._text, at)
+        keyword = "" if matched is None else matched[0]
+        match keyword:
             case "BO_":
                 return self._message_line(at)
             case "SG_":
@@ -157,46 +161,47 @@ class _Reader:
                 return symbols.end()
             case "BU_" if nodes := _NODES.match(self._text, at):
                 return nodes.end()
-        if word in _TO_LINE_END:
+        if keyword in _TO_LINE_END:
             return self._line_end(at)
-        is_known = word in self._read or word in _UNUSED
-        whole = _STATEMENT.match(self._text, at, at + STATEMENT_MAX) if is_known else None
-        if whole is None:
+        is_known = keyword in self._read or keyword in _UNUSED
+        statement = _STATEMENT.match(self._text, at, at + STATEMENT_MAX) if is_known else None
+        if statement is None:
             end = self._line_end(at)
-            if word == "CM_" or word not in _UNUSED:
-                self._fault(at, shown(self._text[at:end]), "a statement of a DBC file", about="")
+            if keyword == "CM_" or keyword not in _UNUSED:
+                self._fault(at, shown(self._text[at:end]), "a DBC statement", about="")
             return end
-        if word in self._read and not self._read[word](whole[0], at):
-            self._fault(at, shown(" ".join(whole[0].split())), f"{word} as DBC files have it", about="")
-        return whole.end()
+        if keyword in self._read and not self._read[keyword](statement[0], at):
+            self._fault(at, shown(" ".join(statement[0].split())), f"a valid {keyword} statement", about="")
+        return statement.end()
 
     def _line_end(self, at: int) -> int:
         line = _LINE.match(self._text, at)
         return len(self._text) if line is None else line.end()
 
     def _message_line(self, at: int) -> int:
-        found = _MESSAGE.match(self._text, at)
-        if found is None:
+        matched = _MESSAGE.match(self._text, at)
+        if matched is None:
             end = self._line_end(at)
-            words = self._text[at:end].split()[2:3]
-            self._drafts.append(_Draft(-1, "", 0, "", at, []))  # its signals belong to nothing
+            names = self._text[at:end].split()[2:3]
+            # placeholder, so that the following signals are discarded
+            self._drafts.append(_Draft(-1, "", 0, "", at, []))
             expected = "BO_ NUMBER NAME: LENGTH SENDER"
-            self._fault(at, shown(self._text[at:end]), expected, about=words[0].rstrip(":") if words else "?")
+            self._fault(at, shown(self._text[at:end]), expected, about=names[0].rstrip(":") if names else "?")
             return end
-        number, name, length, sender = found.groups()
+        number, name, length, sender = matched.groups()
         self._drafts.append(_Draft(int(number), name, int(length), sender or "", at, []))
-        return found.end()
+        return matched.end()
 
     def _signal_line(self, at: int) -> int:
-        found = _SIGNAL.match(self._text, at)
+        matched = _SIGNAL.match(self._text, at)
         draft = self._drafts[-1] if self._drafts else None
-        if found is not None and draft is not None:
-            draft.signals.append(found)
-            if found["mark"] == "M":
-                draft.multiplexers.append(found["name"])
-            elif (found["mark"] or "").endswith("M"):
+        if matched is not None and draft is not None:
+            draft.signals.append(matched)
+            if matched["mark"] == "M":
+                draft.multiplexers.append(matched["name"])
+            elif (matched["mark"] or "").endswith("M"):
                 draft.nested += 1
-            return found.end()
+            return matched.end()
         end = self._line_end(at)
         if draft is None or draft.number >= 0:
             name = self._text[at:end].replace(":", " ").split()[1:2]
@@ -206,61 +211,61 @@ class _Reader:
         return end
 
     def _comment(self, text: str, _at: int) -> bool:
-        if found := _COMMENT.match(text):
-            message, number, signal, comment = found.groups()
+        if matched := _COMMENT.match(text):
+            message, number, signal, comment = matched.groups()
             self._comments[int(message or number), signal or ""] = _unescaped(comment)
-        return True  # others are about nodes
+        return True  # other comments, such as those on nodes, are ignored
 
     def _values(self, text: str, at: int) -> bool:
-        found = _VALUES.match(text)
-        if found is None:
-            return re.match(r"VAL_\s+[^\d\s]", text) is not None  # of an environment variable
-        pairs = tuple((int(float(one[1])), _unescaped(one[2])) for one in _VALUE.finditer(found[3]))
+        matched = _VALUES.match(text)
+        if matched is None:
+            return re.match(r"VAL_\s+[^\d\s]", text) is not None  # value table of an environment variable
+        pairs = tuple((int(float(pair[1])), _unescaped(pair[2])) for pair in _VALUE.finditer(matched[3]))
         if pairs:
-            self._labels[int(found[1]), found[2]] = at, pairs
+            self._labels[int(matched[1]), matched[2]] = at, pairs
         return True
 
     def _float(self, text: str, _at: int) -> bool:
-        found = _FLOAT.match(text)
-        if found and found[3] in "12":
-            self._floats.add((int(found[1]), found[2]))
-        return found is not None
+        matched = _FLOAT.match(text)
+        if matched and matched[3] in "12":
+            self._floats.add((int(matched[1]), matched[2]))
+        return matched is not None
 
     def _multiplexed(self, text: str, _at: int) -> bool:
-        found = _MULTIPLEXED.match(text)
-        if found is None:
+        matched = _MULTIPLEXED.match(text)
+        if matched is None:
             return False
-        ranges = tuple(range(int(low), int(high) + 1) for low, high in _RANGE.findall(found[4]))
+        ranges = tuple(range(int(low), int(high) + 1) for low, high in _RANGE.findall(matched[4]))
         if not all(ranges):
             return False
-        place = int(found[1]), found[2]
-        multiplexer, earlier = self._selections.get(place, ("", ()))
-        self._selections[place] = found[3], (*(earlier if multiplexer == found[3] else ()), *ranges)
+        key = int(matched[1]), matched[2]
+        multiplexer, earlier = self._selections.get(key, ("", ()))
+        self._selections[key] = matched[3], (*(earlier if multiplexer == matched[3] else ()), *ranges)
         return True
 
     def _sender(self, text: str, _at: int) -> bool:
-        if found := _SENDERS.match(text):
-            self._senders[int(found[1])] = re.findall(r"\w+", found[2])
-        return found is not None
+        if matched := _SENDERS.match(text):
+            self._senders[int(matched[1])] = re.findall(r"\w+", matched[2])
+        return matched is not None
 
     # Messages
 
     def _message(self, draft: _Draft) -> Iterator[Message]:
         number = draft.number
         if number < 0 or draft.name == _NO_MESSAGE:
-            for one in draft.signals:
-                self._labels.pop((number, one["name"]), None)
+            for line in draft.signals:
+                self._labels.pop((number, line["name"]), None)
             return
         attributes = self._attributes
         name = attributes.text("SystemMessageLongSymbol", number) or draft.name
         senders = dict.fromkeys([draft.sender, *self._senders.get(number, ())])
-        places = {}
+        locations = {}
         signals = []
-        for found in draft.signals:
-            signal = self._signal(draft, found)
-            places[signal.name] = f"{self._file}:{self._lines.number(found.start())}"
+        for matched in draft.signals:
+            signal = self._signal(draft, matched)
+            locations[signal.name] = f"{self._file}:{self._lines.number(matched.start())}"
             signals.append(signal)
-            self._report_guess(draft, found, about=f"{name}.{signal.name}")
+            self._report_guess(draft, matched, about=f"{name}.{signal.name}")
         frame_format = attributes.frame_format(number)
         message = Message(
             name=name,
@@ -274,48 +279,48 @@ class _Reader:
             cycle_ns=attributes.cycle_ns(number),
             event_type=attributes.event_type(number),
             senders=tuple(
-                attributes.text("SystemNodeLongSymbol", -1, one) or one
-                for one in senders
-                if one not in _NO_NODES
+                attributes.text("SystemNodeLongSymbol", -1, sender) or sender
+                for sender in senders
+                if sender not in _NO_NODES
             ),
             comment=self._comments.get((number, ""), ""),
             place=f"{self._file}:{self._lines.number(draft.at)}",
         )
-        found_message, faults = checked(message, places)
-        self._faults.extend(faults)
-        if found_message is not None:
-            yield found_message
+        validated, problems = checked(message, locations)
+        self._faults.extend(problems)
+        if validated is not None:
+            yield validated
 
-    def _signal(self, draft: _Draft, found: re.Match[str]) -> Signal:
-        place = draft.number, found["name"]
+    def _signal(self, draft: _Draft, matched: re.Match[str]) -> Signal:
+        key = draft.number, matched["name"]
         attributes = self._attributes
-        mark = found["mark"] or ""
-        low, high = _number(found["low"]), _number(found["high"])
-        spn = attributes.number("SPN", *place)
-        name = self._long_name(*place)
+        mark = matched["mark"] or ""
+        low, high = _number(matched["low"]), _number(matched["high"])
+        spn = attributes.number("SPN", *key)
+        name = self._long_name(*key)
         return Signal(
             name=name,
-            short_name="" if name == found["name"] else found["name"],
-            start=int(found["start"]),
-            length=int(found["length"]),
-            is_big_endian=found["order"] == "0",
-            is_signed=found["sign"] == "-",
-            is_float=place in self._floats,
-            scale=_number(found["scale"]),
-            offset=_number(found["offset"]),
-            unit=_unescaped(found["unit"]),
+            short_name="" if name == matched["name"] else matched["name"],
+            start=int(matched["start"]),
+            length=int(matched["length"]),
+            is_big_endian=matched["order"] == "0",
+            is_signed=matched["sign"] == "-",
+            is_float=key in self._floats,
+            scale=_number(matched["scale"]),
+            offset=_number(matched["offset"]),
+            unit=_unescaped(matched["unit"]),
             low=None if low == high == 0 else low,
             high=None if low == high == 0 else high,
-            labels=self._labels.pop(place, (0, ()))[1],
-            selection=self._selection(draft, place, mark),
+            labels=self._labels.pop(key, (0, ()))[1],
+            selection=self._selection(draft, key, mark),
             is_multiplexer=mark.endswith("M"),
-            start_value=attributes.number("GenSigStartValue", *place),
+            start_value=attributes.number("GenSigStartValue", *key),
             spn=None if spn is None else int(spn),
-            comment=self._comments.get(place, ""),
+            comment=self._comments.get(key, ""),
         )
 
     def _report_guess(self, draft: _Draft, line: re.Match[str], *, about: str) -> None:
-        """Warn if the file leaves open in which frames a signal is."""
+        """Warn if the file does not specify which frames contain a multiplexed signal."""
         name, mark = line["name"], line["mark"] or ""
         if not mark.startswith("m") or (draft.number, name) in self._selections:
             return
@@ -326,20 +331,20 @@ class _Reader:
             expected = "M, or m and a number; it is read from every frame"
         elif multiplexers and count > 1:
             found = f"{name} in a message with {count} multiplexers"
-            expected = f"SG_MUL_VAL_ that names one; {multiplexers[0]} is used"
+            expected = f"a SG_MUL_VAL_ statement that selects one; using {multiplexers[0]}"
         else:
             return
-        place = f"{self._file}:{self._lines.number(line.start())}"
+        location = f"{self._file}:{self._lines.number(line.start())}"
         self._faults.append(
-            DatabaseFault(place, found, expected, about, is_warning=True, guess="multiplexer")
+            DatabaseFault(location, found, expected, about, is_warning=True, guess="multiplexer")
         )
 
     def _long_name(self, number: int, name: str) -> str:
         return self._attributes.text("SystemSignalLongSymbol", number, name) or name
 
-    def _selection(self, draft: _Draft, place: _Place, mark: str) -> Selection | None:
-        if place in self._selections:
-            multiplexer, ranges = self._selections[place]
+    def _selection(self, draft: _Draft, key: _Place, mark: str) -> Selection | None:
+        if key in self._selections:
+            multiplexer, ranges = self._selections[key]
             return Selection(self._long_name(draft.number, multiplexer), ranges)
         if not mark.startswith("m") or mark in {"m", "mM"}:
             return None
@@ -349,7 +354,7 @@ class _Reader:
 
 
 def _number(text: str) -> int | float:
-    """Whole where it is: `1.0` is 1."""
+    """Parse a number, as an int if it is integral: `1.0` gives 1."""
     if text.lstrip("-").isdigit():
         return int(text)
     number = float(text)

@@ -1,4 +1,4 @@
-"""Attributes of DBC files: their definitions, their defaults, and what messages and signals have of them."""
+"""DBC attributes: their definitions, their defaults, and their values for messages and signals."""
 
 from __future__ import annotations
 
@@ -19,90 +19,102 @@ _FRAME_FORMATS: Final = {
     15: "ExtendedCAN_FD",
 }
 _EVENT_WORDS: Final = ("event", "spontan", "change", "write", "trigger", "request")
-_NANOSECONDS: Final = 1_000_000  # in a millisecond
+_NANOSECONDS: Final = 1_000_000  # per millisecond
 _CYCLE_MAX_MS: Final = 86_400_000
 
 
 class Attributes:
-    """Of one file. Signals are known by the number of their message and their short name."""
+    """The attributes of one DBC file. A signal is identified by its message ID and its short name."""
 
     def __init__(self) -> None:
         self._choices: Final[dict[str, list[str]]] = {}
         self._defaults: Final[dict[str, str]] = {}
         self._values: Final[dict[tuple[str, int, str], str]] = {}
 
-    # Statements; False for one that nobody understands
+    # Statement parsers. Each returns False if the statement is malformed.
 
     def definition(self, text: str) -> bool:
-        """`BA_DEF_ BO_ "VFrameFormat" ENUM "StandardCAN","ExtendedCAN";`"""
-        found = _DEFINITION.match(text)
-        if found and found[2] == "ENUM":
-            self._choices[found[1]] = re.findall(r'"([^"]*)"', found[3])
-        return found is not None
+        """Parse a definition such as `BA_DEF_ BO_ "VFrameFormat" ENUM "StandardCAN","ExtendedCAN";`."""
+        matched = _DEFINITION.match(text)
+        if matched and matched[2] == "ENUM":
+            self._choices[matched[1]] = re.findall(r'"([^"]*)"', matched[3])
+        return matched is not None
 
     def default(self, text: str) -> bool:
-        """`BA_DEF_DEF_ "GenMsgCycleTime" 100;`"""
-        if found := _DEFAULT.match(text):
-            self._defaults[found[1]] = found[3] if found[2] is None else found[2]
-        return found is not None
+        """Parse a default such as `BA_DEF_DEF_ "GenMsgCycleTime" 100;`."""
+        if matched := _DEFAULT.match(text):
+            self._defaults[matched[1]] = matched[3] if matched[2] is None else matched[2]
+        return matched is not None
 
     def value(self, text: str) -> bool:
-        """`BA_ "SPN" SG_ 2364540158 EngineSpeed 190;`"""
-        found = _ATTRIBUTE.match(text)
-        if found:
-            name, message, number, signal, node, quoted, plain = found.groups()
-            place = name, int(message or number or -1), signal or node or ""
-            self._values[place] = plain if quoted is None else quoted
-        return found is not None
+        """Parse a value such as `BA_ "SPN" SG_ 2364540158 EngineSpeed 190;`."""
+        matched = _ATTRIBUTE.match(text)
+        if matched:
+            name, message, number, signal, node, quoted, unquoted = matched.groups()
+            key = name, int(message or number or -1), signal or node or ""
+            self._values[key] = unquoted if quoted is None else quoted
+        return matched is not None
 
-    # What they say. `message` -1: the file itself, or a node of it
+    # Lookups. A `message` of -1 stands for the file itself or one of its nodes.
 
     def text(self, name: str, message: int = -1, signal: str = "") -> str:
-        """As it stands there; the name of a choice; the default; or empty."""
-        found = self._values.get((name, message, signal))
-        if found is None:
+        """Return an attribute's value as text, or its label if it is an enumeration.
+
+        If it is not set, return its default, or an empty string.
+        """
+        value = self._values.get((name, message, signal))
+        if value is None:
             return self._defaults.get(name, "")
         choices = self._choices.get(name)
-        if choices and found.isdigit() and int(found) < len(choices):
-            return choices[int(found)]
-        return found
+        if choices and value.isdigit() and int(value) < len(choices):
+            return choices[int(value)]
+        return value
 
     def number(self, name: str, message: int, signal: str = "") -> int | float | None:
-        """None where neither it nor its default is a number."""
-        found = self._values.get((name, message, signal), self._defaults.get(name, ""))
+        """Return an attribute's value or default as a number, or None if it is not numeric."""
+        value = self._values.get((name, message, signal), self._defaults.get(name, ""))
         try:
-            number = float(found)
+            number = float(value)
         except ValueError:
             return None
         return int(number) if number.is_integer() else number
 
     def frame_format(self, message: int) -> str:
-        """`StandardCAN`, `ExtendedCAN`, `J1939PG` …; empty if the file does not say."""
-        found = self.text("VFrameFormat", message)
-        return _FRAME_FORMATS.get(int(found), "") if found.isdigit() else found
+        """Return the frame format (`StandardCAN`, `ExtendedCAN`, `J1939PG` …), or "" if it is
+        not specified.
+        """
+        value = self.text("VFrameFormat", message)
+        return _FRAME_FORMATS.get(int(value), "") if value.isdigit() else value
 
     def is_j1939(self, message: int, *, is_extended: bool) -> bool:
-        """Whether the message is called one of J1939, or the whole file is and the message nothing else."""
+        """Return whether the message is marked as J1939, or has no frame format of its own in
+        a J1939 file.
+        """
         if self.frame_format(message) == "J1939PG":
             return is_extended
-        is_said = ("VFrameFormat", message, "") in self._values
-        return is_extended and not is_said and "J1939" in self.text("ProtocolType").upper()
+        has_frame_format = ("VFrameFormat", message, "") in self._values
+        return is_extended and not has_frame_format and "J1939" in self.text("ProtocolType").upper()
 
     def event_type(self, message: int) -> str:
-        """Return the send type if it lets the message pause despite a cycle time, else ""."""
+        """Return the send type if it allows the message to pause despite having a cycle time, else ""."""
         send_type = self.text("GenMsgSendType", message)
-        word = re.sub(r"[^a-z]", "", send_type.lower())
-        is_cyclic = "cycl" in word or "period" in word
-        may_pause = "ifactive" in word or (not is_cyclic and any(part in word for part in _EVENT_WORDS))
+        normalised = re.sub(r"[^a-z]", "", send_type.lower())
+        is_cyclic = "cycl" in normalised or "period" in normalised
+        may_pause = "ifactive" in normalised or (
+            not is_cyclic and any(part in normalised for part in _EVENT_WORDS)
+        )
         return send_type if may_pause and self.number("GenMsgCycleTime", message) else ""
 
     def cycle_ns(self, message: int) -> int:
-        """0 if it has none. A default means nothing for messages that are not sent in a cycle."""
+        """Return the message's cycle time, or 0 if it has none.
+
+        The default cycle time does not apply to messages that are not sent cyclically.
+        """
         if self.event_type(message):
             return 0
         cycle_ms = self.number("GenMsgCycleTime", message) or 0
-        is_own = ("GenMsgCycleTime", message, "") in self._values
+        is_explicit = ("GenMsgCycleTime", message, "") in self._values
         send_type = self.text("GenMsgSendType", message).lower()
-        if send_type and not is_own and "cycl" not in send_type and "period" not in send_type:
+        if send_type and not is_explicit and "cycl" not in send_type and "period" not in send_type:
             return 0
         return int(cycle_ms * _NANOSECONDS) if 0 < cycle_ms <= _CYCLE_MAX_MS else 0

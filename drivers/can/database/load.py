@@ -1,4 +1,4 @@
-"""Files of databases to messages: DBC, KCD, SYM, ARXML."""
+"""Loads CAN database files in the DBC, KCD, SYM and ARXML formats."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ FILE_BYTES_MAX: Final = 100_000_000
 
 
 def load_databases(files: Iterable[Path]) -> Database:
-    """The messages of all files. What is faulty in them is left out and told in `problems`.
+    """Load all files into one database. Invalid definitions are skipped and listed in `problems`.
 
-    Raises `ConfigError` for a file that cannot be read, or has none of the formats.
+    Raises `ConfigError` if a file cannot be read or is in none of the supported formats.
     """
     messages: list[Message] = []
     problems: list[DatabaseFault] = []
@@ -32,47 +32,49 @@ def load_databases(files: Iterable[Path]) -> Database:
             data = Path(file).read_bytes()
         except OSError as error:
             raise ConfigError(f"{file}: {error.strerror or error}") from None
-        found = read_database(data, Path(file).name)
-        messages += found.messages
-        problems += found.problems
+        database = read_database(data, Path(file).name)
+        messages += database.messages
+        problems += database.problems
     return Database(messages, [*problems, *_repeated(messages)])
 
 
 def _repeated(messages: Iterable[Message]) -> Iterator[DatabaseFault]:
-    """Messages that cannot be named, as another one has their name."""
+    """Yield a warning for each message whose name is already used by an earlier one."""
     first: dict[str, Message] = {}
     for message in messages:
         other = first.setdefault(message.name, message)
         if other is not message:
-            found = f"the message {message.name} again, which is in {other.place}, too"
-            yield DatabaseFault(message.place, found, "each name once: the first one counts", is_warning=True)
+            found = f"a second message {message.name} (the first is at {other.place})"
+            yield DatabaseFault(
+                message.place, found, "unique names; the first message is used", is_warning=True
+            )
 
 
 def read_database(data: bytes, file: str) -> Database:
-    """The messages of one file. Raises `ConfigError` for what is none."""
+    """Parse the contents of one file. Raises `ConfigError` if it is not a CAN database."""
     if len(data) > FILE_BYTES_MAX:
         raise ConfigError(f"{file}: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
     text = decode_text(data)
     kind = _format(text, file)
     if kind == "dbc":
-        found = read_dbc(text, file)
+        database = read_dbc(text, file)
     else:
         from drivers.can.database.other_formats import read_other
 
-        found = read_other(text, file, kind)
-    if not found.messages and not _STATEMENT.search(text):
+        database = read_other(text, file, kind)
+    if not database.messages and not _STATEMENT.search(text):
         first, _, _ = text[:200].strip().partition("\n")
         raise ConfigError(f"{file}: found {shown(first)}, expected a CAN database")
-    return found
+    return database
 
 
 def _format(text: str, file: str) -> str:
-    """By its ending, or by how it begins."""
-    ending = Path(file).suffix.lower().removeprefix(".")
-    if ending in FORMATS:
-        return ending
+    """Detect the format from the file extension, or else from the start of the text."""
+    extension = Path(file).suffix.lower().removeprefix(".")
+    if extension in FORMATS:
+        return extension
     head = text[:4000]
-    for word, kind in (("<AUTOSAR", "arxml"), ("<NetworkDefinition", "kcd"), ("FormatVersion=", "sym")):
-        if word in head:
+    for marker, kind in (("<AUTOSAR", "arxml"), ("<NetworkDefinition", "kcd"), ("FormatVersion=", "sym")):
+        if marker in head:
             return kind
     return "dbc"

@@ -1,4 +1,4 @@
-"""Messages and signals of CAN databases. Whatever the file's format was, they are the same here."""
+"""The messages and signals of a CAN database, independent of the file format."""
 
 from __future__ import annotations
 
@@ -11,28 +11,29 @@ import msgspec
 from drivers.can.wire.frame import EXTENDED_MASK, named
 from gateway.core.point import ValueType
 
-PDU2_FIRST: Final = 240  # J1939-21, 5.1.2: from this PDU format on the message has no destination
+PDU2_FIRST: Final = 240  # J1939-21, 5.1.2: messages with this PDU format or higher have no destination
 
 
 class Selection(msgspec.Struct, frozen=True):
-    """When a multiplexed signal is in the frame: with these raw values of its multiplexer."""
+    """The raw multiplexer values for which a multiplexed signal is present in the frame."""
 
     multiplexer: str
     ranges: tuple[range, ...]
 
     def __contains__(self, value: object) -> bool:
-        return any(value in one for one in self.ranges)
+        return any(value in value_range for value_range in self.ranges)
 
     @property
     def first(self) -> int:
-        """The value that is sent with the signal where several would do."""
+        """The multiplexer value used to send the signal when several values select it."""
         return self.ranges[0].start
 
 
 class Signal(msgspec.Struct, frozen=True, kw_only=True):
-    """One signal. `start` counts as DBC files do: the lowest bit, or the highest one if big-endian.
+    """A signal in a CAN message.
 
-    Bit 0 is the lowest bit of the first byte, bit 8 the lowest of the second.
+    `start` follows the DBC convention: it is the least significant bit, or the most significant bit if the
+    signal is big-endian. Bit 0 is the least significant bit of the first byte, bit 8 that of the second.
     """
 
     name: str
@@ -40,67 +41,67 @@ class Signal(msgspec.Struct, frozen=True, kw_only=True):
     length: int
     is_big_endian: bool = False
     is_signed: bool = False
-    is_float: bool = False  # IEEE 754, of 16, 32 or 64 bits
+    is_float: bool = False  # IEEE 754 with 16, 32 or 64 bits
     scale: int | float = 1
     offset: int | float = 0
     unit: str = ""
-    low: float | None = None  # scaled
+    low: float | None = None  # minimum, after scaling
     high: float | None = None
     labels: tuple[tuple[int, str], ...] = ()  # the value table: raw value → text
-    selection: Selection | None = None  # None: it is in each frame
+    selection: Selection | None = None  # None if the signal is in every frame
     is_multiplexer: bool = False
-    start_value: int | float | None = None  # raw
-    invalid: tuple[int, ...] = ()  # raw: with them the sender says that it has no value
+    start_value: int | float | None = None  # initial raw value
+    invalid: tuple[int, ...] = ()  # raw values that mean "no value available"
     spn: int | None = None  # J1939: suspect parameter number
-    short_name: str = ""  # in a DBC file, where `name` is its long name
-    has_reserved: bool = True  # False: only `invalid` marks raw values that are no values
+    short_name: str = ""  # the name in the DBC file if `name` is the long name
+    has_reserved: bool = True  # if False, only the raw values in `invalid` are treated as invalid
     comment: str = ""
 
     @property
     def type(self) -> ValueType:
-        """Type of the scaled value: a whole number where nothing makes it another."""
-        is_whole = not self.is_float and isinstance(self.scale, int) and isinstance(self.offset, int)
-        return ValueType.INT if is_whole else ValueType.FLOAT
+        """The type of the scaled value: integer unless the signal, its scale or its offset is a float."""
+        is_integer = not self.is_float and isinstance(self.scale, int) and isinstance(self.offset, int)
+        return ValueType.INT if is_integer else ValueType.FLOAT
 
     @property
     def end(self) -> int:
-        """How many bytes a frame needs to have the whole signal."""
+        """The minimum frame length in bytes that contains the whole signal."""
         if not self.is_big_endian:
             return (self.start + self.length + 7) // 8
         return (self.first_bit + self.length + 7) // 8
 
     @property
     def first_bit(self) -> int:
-        """Place of the highest bit of a big-endian signal, counted in the order of sending."""
+        """The position of a big-endian signal's most significant bit, counted in transmission order."""
         return self.start ^ 7
 
 
 class Message(msgspec.Struct, frozen=True, kw_only=True, dict=True):
-    """One message. `identifier` has the flag `EXTENDED` of `drivers.can.wire.frame` where it has 29 bits."""
+    """A CAN message. A 29-bit `identifier` includes the `EXTENDED` flag of `drivers.can.wire.frame`."""
 
     name: str
     identifier: int
-    length: int  # bytes; more than 64 only on J1939, where a transport protocol carries it
+    length: int  # in bytes; exceeds 64 only for J1939 messages sent with a transport protocol
     signals: tuple[Signal, ...] = ()
     is_j1939: bool = False
     is_fd: bool = False
-    has_bit_rate_switch: bool = True  # CAN FD: its data has the higher bit rate
-    cycle_ns: int = 0  # 0: it is not sent in a cycle, or the database does not say
-    event_type: str = ""  # the send type because of which its cycle time is ignored
+    has_bit_rate_switch: bool = True  # CAN FD: the data phase uses the higher bit rate
+    cycle_ns: int = 0  # 0 if the message is not cyclic or the database gives no cycle time
+    event_type: str = ""  # the send type, if it causes the cycle time to be ignored
     senders: tuple[str, ...] = ()
     comment: str = ""
-    place: str = ""  # `engine.dbc:12`
-    short_name: str = ""  # as for a signal
-    is_partial: bool = False  # no database describes it: its signals are the bits that tags name
+    place: str = ""  # location in the file, such as `engine.dbc:12`
+    short_name: str = ""  # the name in the DBC file if `name` is the long name
+    is_partial: bool = False  # not in any database: its signals are the bit fields that tags address
 
     @property
     def pgn(self) -> int:
-        """J1939-21: the parameter group number in the identifier."""
+        """The parameter group number in the identifier (J1939-21)."""
         return pgn_of(self.identifier)
 
     @cached_property
     def by_name(self) -> dict[str, Signal]:
-        """Its signals by name."""
+        """The message's signals by name."""
         return {signal.name: signal for signal in self.signals}
 
     def __str__(self) -> str:
@@ -110,28 +111,28 @@ class Message(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
 
 class DatabaseFault(msgspec.Struct, frozen=True):
-    """What is wrong in a file. `is_warning`: everything works all the same."""
+    """A problem in a database file. If `is_warning` is set, the database remains fully usable."""
 
-    place: str  # `engine.dbc:12`, or the file alone
+    place: str  # location, such as `engine.dbc:12`, or just the file name
     found: str
     expected: str
-    about: str = ""  # what is left out: `EEC1`, `EEC1.EngineSpeed`
+    about: str = ""  # the skipped message or signal: `EEC1`, `EEC1.EngineSpeed`
     is_warning: bool = False
-    guess: str = ""  # what had to be guessed for `about`, which is then kept: `multiplexer`
+    guess: str = ""  # the property that was guessed so that `about` could be kept: `multiplexer`
 
     def __str__(self) -> str:
         return f"{self.place}: found {self.found}, expected {self.expected}"
 
 
 class Database:
-    """The messages of one or more files. The first of two with the same name or identifier counts."""
+    """The messages of one or more files. If two share a name or identifier, the first is used."""
 
     def __init__(self, messages: Iterable[Message] = (), problems: Iterable[DatabaseFault] = ()) -> None:
         self.messages: Final = tuple(messages)
         self.problems: Final = tuple(problems)
         self.by_name: Final[dict[str, Message]] = {}
         self.by_identifier: Final[dict[int, Message]] = {}
-        self.by_pgn: Final[dict[int, Message]] = {}  # J1939's alone
+        self.by_pgn: Final[dict[int, Message]] = {}  # J1939 messages only
         for message in self.messages:
             self.by_name.setdefault(message.name, message)
             self.by_identifier.setdefault(message.identifier, message)
@@ -140,21 +141,21 @@ class Database:
 
     @cached_property
     def by_spn(self) -> dict[int, tuple[Message, Signal]]:
-        """Signals by their SPN, where a file says it."""
-        found: dict[int, tuple[Message, Signal]] = {}
+        """The message and signal for each SPN that the files define."""
+        signals: dict[int, tuple[Message, Signal]] = {}
         for message in self.messages:
             for signal in message.signals:
                 if signal.spn is not None:
-                    found.setdefault(signal.spn, (message, signal))
-        return found
+                    signals.setdefault(signal.spn, (message, signal))
+        return signals
 
     @property
     def is_j1939(self) -> bool:
-        """Whether the files say that a message is one of J1939."""
+        """Whether the files mark any message as J1939."""
         return bool(self.by_pgn)
 
 
 def pgn_of(identifier: int) -> int:
-    """J1939-21, 5.1.2: priority and source address do not belong to it, nor a destination."""
+    """Return the PGN of an identifier, without priority, source and destination (J1939-21, 5.1.2)."""
     number = (identifier & EXTENDED_MASK) >> 8 & 0x3FFFF
     return number if number >> 8 & 0xFF >= PDU2_FIRST else number & 0x3FF00

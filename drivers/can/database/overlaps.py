@@ -16,7 +16,7 @@ class _Used(NamedTuple):
 
 
 class _Group:
-    """Signals in their order, and the union of their bits."""
+    """A list of signals in message order, and the union of their bits."""
 
     __slots__ = ("bits", "members")
 
@@ -32,7 +32,7 @@ class _Group:
         if not self.bits & new.bits:
             return None
         overlapping = (member for member in self.members if member.bits & new.bits)
-        return next((one for one in overlapping if _are_together(one.signal, new.signal)), None)
+        return next((member for member in overlapping if _are_together(member.signal, new.signal)), None)
 
 
 class UsedBits:
@@ -40,30 +40,36 @@ class UsedBits:
 
     def __init__(self) -> None:
         self._all: Final = _Group()
-        self._unindexed: Final = _Group()  # in every frame, or with very many multiplexer values
+        self._unindexed: Final = _Group()  # signals in every frame or with many multiplexer values
         self._by_value: Final[dict[tuple[str, int], _Group]] = {}
 
     def add(self, signal: Signal, bits: int) -> Signal | None:
-        """Add a signal, and return the first earlier one that has one of its bits in the same frame."""
+        """Add a signal, and return the first earlier signal that overlaps it in the same frame, or None."""
         new, selection = _Used(len(self._all.members), bits, signal), signal.selection
-        if selection is None or sum(one.stop - one.start for one in selection.ranges) > _VALUES_INDEXED_MAX:
-            own, searched = [self._unindexed], [self._all]
+        if (
+            selection is None
+            or sum(span.stop - span.start for span in selection.ranges) > _VALUES_INDEXED_MAX
+        ):
+            groups, searched = [self._unindexed], [self._all]
         else:
-            keys = {(selection.multiplexer, value) for one in selection.ranges for value in one}
-            own = [self._by_value.setdefault(key, _Group()) for key in keys]
-            searched = [self._unindexed, *own]
-        found = [one for group in searched if (one := group.first_overlap(new)) is not None]
-        for group in (self._all, *own):
+            keys = {(selection.multiplexer, value) for span in selection.ranges for value in span}
+            groups = [self._by_value.setdefault(key, _Group()) for key in keys]
+            searched = [self._unindexed, *groups]
+        overlaps = [overlap for group in searched if (overlap := group.first_overlap(new)) is not None]
+        for group in (self._all, *groups):
             group.add(new)
-        return min(found, key=lambda one: one.number).signal if found else None
+        return min(overlaps, key=lambda overlap: overlap.number).signal if overlaps else None
 
 
-def _are_together(one: Signal, other: Signal) -> bool:
-    """Return whether a frame can have both. Signals of different multiplexers are assumed to be apart."""
-    if one.selection is None or other.selection is None:
+def _are_together(signal: Signal, other: Signal) -> bool:
+    """Return whether one frame can contain both signals.
+
+    Signals of different multiplexers are assumed not to share a frame.
+    """
+    if signal.selection is None or other.selection is None:
         return True
-    if one.selection.multiplexer != other.selection.multiplexer:
+    if signal.selection.multiplexer != other.selection.multiplexer:
         return False
     return any(
-        a.start < b.stop and b.start < a.stop for a in one.selection.ranges for b in other.selection.ranges
+        a.start < b.stop and b.start < a.stop for a in signal.selection.ranges for b in other.selection.ranges
     )

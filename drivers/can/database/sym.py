@@ -1,4 +1,4 @@
-"""Rewrites SYM files of format 5 as format 6, the only one that cantools reads. Lines keep their numbers."""
+"""Converts SYM format 5 to format 6, the only version that cantools reads. Line numbers are preserved."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ _REWRITES: Final = tuple(
         (r"^[ \t]*enum[ \t]+", "Enum="),
         (r"^[ \t]*DLC[ \t]*=", "Len="),
         (r"^[ \t]*Picture[ \t]*=[^\n]*", ""),  # how PCAN-Explorer displays a message
-        # cantools takes no comment on these lines, and no hexadecimal number that starts with a letter.
+        # cantools rejects comments on these lines, and hexadecimal numbers that start with a letter.
         (r"^((?:Len|Type|CycleTime|Timeout|MinInterval)[ \t]*=[^/\n]*)//[^\n]*", r"\1"),
         (r"^([ \t]*ID[ \t]*=[ \t]*)(?=[A-F])", r"\g<1>0"),
         (r"^([ \t]*Mux[ \t]*=[^\n]*?\d+,\d+[ \t]+)(?=[A-F][0-9A-F]*h)", r"\g<1>0"),
-        # It takes neither a text as the default value nor all flags for the display.
+        # cantools also rejects string default values and some display flags.
         (r'^([ \t]*Var[ \t]*=[^\n]*?)/d:"[^"\n]*"', r"\1"),
         (r"^([ \t]*(?:Var|Mux)[ \t]*=[^\n/]*?\d,\d[^\n/]*?)[ \t]-[bh]\b", r"\1"),
         (r'^([ \t]*Var[ \t]*=[^\n]*?/ln:)([^"\s]+)', r'\1"\2"'),
@@ -25,10 +25,10 @@ _REWRITES: Final = tuple(
 
 
 def as_version_6(text: str) -> str:
-    """Return a file of format 5 in format 6, and any other text unchanged."""
+    """Convert the text from SYM format 5 to format 6. Any other text is returned unchanged."""
     text, count = _VERSION_5.subn("FormatVersion=6.0 // Do not edit this line!", text, count=1)
     if not count:
         return text
     for pattern, replacement in _REWRITES:
         text = pattern.sub(replacement, text)
-    return text + "\n"  # a comment needs the end of its line
+    return text + "\n"  # a final comment must end with a newline

@@ -1,4 +1,4 @@
-"""Files of databases as text, however an editor saved them; and the line of a place in it."""
+"""Encoding detection and line number lookup for database files."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ _MARKS: Final = (
 
 
 def decode_text(data: bytes) -> str:
-    """By its byte order mark, as UTF-8, or as Windows-1252, in which most tools write.
+    """Decode a file by its byte order mark, else as UTF-8, else as Windows-1252, which most tools write.
 
-    Ends of lines become line feeds.
+    Line endings are converted to line feeds.
     """
     for mark, name in _MARKS:
         if data.startswith(mark):
             return _lines(data.decode(name, errors="replace"))
-    if data[1::2].count(0) * 3 > len(data) > 8:  # UTF-16 without a mark: every second byte is 0
+    if data[1::2].count(0) * 3 > len(data) > 8:  # UTF-16 without a BOM: every second byte is 0
         return _lines(data.decode("utf-16-le", errors="replace"))
     try:
         return _lines(data.decode())
@@ -36,11 +36,11 @@ def _lines(text: str) -> str:
 
 
 class Lines:
-    """Finds the line of a place in a text."""
+    """Maps offsets in a text to line numbers."""
 
     def __init__(self, text: str) -> None:
-        self._ends: Final = [found.start() for found in re.finditer("\n", text)]
+        self._ends: Final = [newline.start() for newline in re.finditer("\n", text)]
 
     def number(self, at: int) -> int:
-        """Counted from 1."""
+        """Return the 1-based number of the line that contains offset `at`."""
         return bisect_left(self._ends, at) + 1

@@ -1,7 +1,7 @@
-"""The forms of `at` that only J1939 has: `spn:100`, `dm1` for faults, `vin` and other identification.
+"""J1939-specific forms of `at`: `spn:100`, `dm1` for faults, and `vin` and other identification.
 
-Signals of a database and bits (`pgn:61444:24|16@1+`) are written as everywhere: see `signals/address.py`.
-None of these forms has a dot, as signals have: databases call their messages DM1, too.
+Database signals and bit fields (`pgn:61444:24|16@1+`) use the common syntax in `signals/address.py`. Unlike
+signal addresses, the forms here contain no dot, because databases may also have a message named DM1.
 """
 
 from __future__ import annotations
@@ -40,12 +40,14 @@ _IDENTITY: Final[dict[str, IdentityPart]] = {
 
 
 class ParameterAddress(msgspec.Struct, frozen=True):
-    """`spn:100`: a parameter by its number, from the database or the table of common parameters."""
+    """A parameter addressed by its SPN (`spn:100`), defined in the database or the table of common
+    parameters.
+    """
 
     spn: int
 
     def value_type(self) -> ValueType:
-        """The type of its values."""
+        """Return the type of the values at this address."""
         return ValueType.FLOAT
 
     def __str__(self) -> str:
@@ -53,15 +55,15 @@ class ParameterAddress(msgspec.Struct, frozen=True):
 
 
 class FaultAddress(msgspec.Struct, frozen=True):
-    """Faults that a device reports: `dm1` (active) and `dm2` (previously active)."""
+    """The address of the faults that a device reports: `dm1` (active) or `dm2` (previously active)."""
 
     message: FaultMessage
     part: FaultPart = "list"
-    spn: int = 0  # of the part `fault`
+    spn: int = 0  # used only if `part` is `fault`
     fmi: int = 0
 
     def value_type(self) -> ValueType:
-        """The type of its values."""
+        """Return the type of the values at this address."""
         if self.part in ("list", "change", "lamps"):
             return ValueType.STRUCTURE
         return ValueType.INT if self.part == "count" else ValueType.BOOL
@@ -75,12 +77,12 @@ class FaultAddress(msgspec.Struct, frozen=True):
 
 
 class ClearAddress(msgspec.Struct, frozen=True):
-    """`dm11` clears the active faults of a device, `dm3` the previously active ones; true is written."""
+    """An address that clears faults when true is written: `dm11` (active) or `dm3` (previously active)."""
 
     message: Literal["dm3", "dm11"]
 
     def value_type(self) -> ValueType:
-        """The type of its values."""
+        """Return the type of the values at this address."""
         return ValueType.BOOL
 
     def __str__(self) -> str:
@@ -88,12 +90,12 @@ class ClearAddress(msgspec.Struct, frozen=True):
 
 
 class IdentityAddress(msgspec.Struct, frozen=True):
-    """What a device says of itself: `vin`, `component:serial`, `software`, `node:name` …"""
+    """The address of a device's identification: `vin`, `component:serial`, `software`, `node:name` …"""
 
     part: IdentityPart
 
     def value_type(self) -> ValueType:
-        """The type of its values."""
+        """Return the type of the values at this address."""
         return ValueType.INT if self.part == "address" else ValueType.STRING
 
     def __str__(self) -> str:
@@ -104,7 +106,7 @@ Address: TypeAlias = ParameterAddress | FaultAddress | ClearAddress | IdentityAd
 
 
 def parse(text: str) -> Address | None:
-    """The address; None if the text is none of J1939. Raises a fault if it is a wrong one."""
+    """Parse a J1939 address, or return None if the text is not one. Raises an error if it is malformed."""
     lower = "".join(text.lower().split())
     if lower.startswith("spn:"):
         return _parameter(text, lower)
@@ -118,19 +120,19 @@ def parse(text: str) -> Address | None:
 
 
 def _parameter(text: str, lower: str) -> ParameterAddress:
-    found = _SPN.fullmatch(lower)
-    if found is None or int(found[1]) > SPN_MAX:
-        raise fault(shown(text), f"spn: and the number of a parameter up to {SPN_MAX}, such as spn:100")
-    return ParameterAddress(int(found[1]))
+    matched = _SPN.fullmatch(lower)
+    if matched is None or int(matched[1]) > SPN_MAX:
+        raise fault(shown(text), f"spn: followed by a parameter number up to {SPN_MAX}, such as spn:100")
+    return ParameterAddress(int(matched[1]))
 
 
 def _faults(text: str, lower: str) -> FaultAddress:
     message: FaultMessage = "dm1" if lower.startswith("dm1") else "dm2"
     if lower == message:
         return FaultAddress(message)
-    found = _FAULT.fullmatch(lower)
-    if found is not None and int(found[2]) <= SPN_MAX and int(found[3]) <= FMI_MAX:
-        return FaultAddress(message, "fault", int(found[2]), int(found[3]))
+    matched = _FAULT.fullmatch(lower)
+    if matched is not None and int(matched[2]) <= SPN_MAX and int(matched[3]) <= FMI_MAX:
+        return FaultAddress(message, "fault", int(matched[2]), int(matched[3]))
     for part in _FAULT_PARTS:
         if lower == f"{message}:{part}":
             return FaultAddress(message, part)

@@ -1,4 +1,6 @@
-"""J1939 on an open bus: frames of each node to the tags of its device, and the gateway as a node."""
+"""J1939 on an open bus: routes each node's frames to the tags of its device, and acts as the gateway's own
+node.
+"""
 
 from __future__ import annotations
 
@@ -44,33 +46,33 @@ if TYPE_CHECKING:
     from gateway.core.alarms import Fault
 
 UNSENT_MAX: Final = 4096
-AGAIN_NS: Final = 10_000_000  # how soon frames are offered again to a bus whose queue is full
+AGAIN_NS: Final = 10_000_000  # retry delay when the transmit queue of the bus is full
 
 RECEIVING: Final = Bound(
     noun="can_j1939_receiving",
     unit="messages",
-    what="long J1939 messages that are being received",
-    beyond="further ones between two nodes are refused; broadcasts are one for each sender",
+    what="multi-packet J1939 messages being received",
+    beyond="further connections are rejected; each sender can have one broadcast",
     lost="refused",
     labels=("link",),
 )
 SENDING: Final = Bound(
     noun="can_j1939_sending",
     unit="frames",
-    what="J1939 frames that wait for room in the queue of the bus",
-    beyond="further ones are dropped, and what they belong to fails",
+    what="J1939 frames waiting for space in the transmit queue",
+    beyond="further frames are dropped, and their request or transfer fails",
     labels=("link",),
 )
 _EACH: Final = frozenset({*transport.PGNS, ADDRESS_CLAIMED, REQUEST, ACKNOWLEDGEMENT, DM1, DM2})
 
 
 class J1939Bus:
-    """As `BusProtocol`."""
+    """The J1939 implementation of `BusProtocol`."""
 
     def __init__(
         self, link: str, plans: Mapping[str, DevicePlan], claim: AddressClaim | None, host: ProtocolHost
     ) -> None:
-        """`claim`: of the gateway's own address; None where it only listens."""
+        """`claim` claims the gateway's own address. It is None if the gateway only listens."""
         self._link: Final = link
         self._host: Final = host
         self._claim: Final = claim
@@ -80,8 +82,8 @@ class J1939Bus:
         self._requests: Final = Requests(self._ask)
         self._unsent: list[Frame] = []
         self._dropped = 0
-        self._again_ns: int | None = None  # when frames are offered again
-        self._told_ns: int | None = None  # the deadline that the driver knows
+        self._again_ns: int | None = None  # when to retry sending the unsent frames
+        self._told_ns: int | None = None  # the deadline last reported to the driver
         self._is_twin_told = False
         self._stations: Final = {
             name: J1939Device(
@@ -102,12 +104,12 @@ class J1939Bus:
             clock=host.clock,
             put=self._put,
         )
-        self._renewed_ns = NEVER_NS  # when a message that is the same as before counts again
+        self._renewed_ns = NEVER_NS  # when unchanged messages are next processed again
 
     # Frames
 
     def receiver(self, identifier: int) -> Receive | None:
-        """As `BusProtocol.receiver`."""
+        """Return the callback for frames with this identifier, or None to ignore them."""
         if not identifier & EXTENDED or identifier & (REMOTE | ERROR):
             return None
         header = split(identifier)
@@ -117,7 +119,7 @@ class J1939Bus:
         return receive
 
     def needs_each(self, identifier: int) -> bool:
-        """As `BusProtocol.needs_each`."""
+        """Return whether every frame with this identifier is needed, not only the latest."""
         pgn = split(identifier).pgn
         return pgn in _EACH or any(station.needs_each(pgn) for station in self._stations.values())
 
@@ -128,7 +130,7 @@ class J1939Bus:
         if pgn == REQUEST:
             return None if self._claim is None else partial(self._requested, header)
         if source == self._transport.sender.address:
-            return None  # an echo of our own
+            return None  # echo of the gateway's own frame
         if pgn in transport.PGNS:
             return partial(self._transported, header)
         if pgn == ACKNOWLEDGEMENT:
@@ -152,7 +154,7 @@ class J1939Bus:
             else:
                 self._commands.finish(event)
         if events or self._transport.has_frames or header.pgn not in transport.DATA:
-            self._put(())  # most packets change nothing that is due, and are not answered
+            self._put(())  # most data packets change no deadline and need no response
 
     def _take_long(self, message: Message, now_ns: int) -> None:
         if message.pgn == COMMANDED_ADDRESS and self._claim is not None and len(message.data) == 9:
@@ -183,12 +185,14 @@ class J1939Bus:
         if self._claim.has_twin and not self._is_twin_told:
             self._is_twin_told = True
             self._host.log.warning(
-                "another node has the gateway's NAME: give the link another `name`",
+                "another node uses the gateway's NAME: set a different `name` for the link",
                 extra={"link": self._link, "name": name_text(self._claim.name)},
             )
 
     def _hear(self, source: int, receive: Receive | None, frame: Frame) -> None:
-        """A frame from an address that its node has left, or of two nodes with one NAME."""
+        """Handle a frame from an address that its node has left, or from one of two nodes with
+        the same NAME.
+        """
         if self._nodes.heard(source, self._host.clock.monotonic_ns()):
             self._nodes_changed(frame[2])
         elif receive is not None:
@@ -205,19 +209,21 @@ class J1939Bus:
 
     def _moved(self, name: str, station: J1939Device, before: int | None) -> None:
         if station.address is None:
-            self._host.log.warning("device is not found", extra={"device": name, "reason": station.reason})
+            self._host.log.warning("device not found", extra={"device": name, "reason": station.reason})
             self._host.readings[name].mark(station.plan.columns, q.BAD | q.COMM_LOST)
             self._host.state(name, station.reason)
             return
-        facts = {"device": name, "address": address_text(station.address)}
+        fields = {"device": name, "address": address_text(station.address)}
         if before is None:
-            self._host.log.info("device is found", extra=facts)
+            self._host.log.info("device found", extra=fields)
             self._ask_who_it_is(station)
         else:
-            self._host.log.info("device has another address", extra={**facts, "before": address_text(before)})
+            self._host.log.info("device address changed", extra={**fields, "before": address_text(before)})
 
     def _device_changed(self, name: str, reason: str) -> None:
-        """None of its messages come any more, or one does again."""
+        """Update a device's state when all its messages have stopped (`reason` is set) or one
+        arrives again.
+        """
         station = self._stations[name]
         if reason:
             self._missing.suspend(name)
@@ -227,36 +233,39 @@ class J1939Bus:
         self._host.state(name, reason and (station.reason or reason))
 
     def _ask_who_it_is(self, station: J1939Device) -> None:
-        """It is back, and nothing is known of it."""
+        """Publish the node's NAME and address and repeat all requests, after the device has appeared or
+        returned.
+        """
         station.show_node(self._nodes, self._host.clock.wall_ns())
         self._requests.ask_anew(station.polls, self._host.clock.monotonic_ns())
 
     def read_now(self, device: str, now_ns: int) -> None:
-        """As `PollableProtocol.read_now`: what has to be asked for. The rest comes by itself."""
+        """Request the device's polled messages now. Its other messages arrive unsolicited."""
         if device in self._stations:
             self._requests.ask_anew(self._stations[device].polls, now_ns)
 
     def _requested(self, header: Header, frame: Frame) -> None:
         assert self._claim is not None
-        own, pgn = self._claim.address, pgn_from(frame[1])
-        if header.destination not in (GLOBAL, own) or len(frame[1]) < 3:
+        own_address, pgn = self._claim.address, pgn_from(frame[1])
+        if header.destination not in (GLOBAL, own_address) or len(frame[1]) < 3:
             return
         if pgn == ADDRESS_CLAIMED:
             self._claim.requested(header.source, self._host.clock.monotonic_ns())
             self._put(())
-        elif own is not None and header.destination == own and header.source != own:
-            refusal = bytes((1, 0xFF, 0xFF, 0xFF, header.source)) + pgn_bytes(pgn)
-            self._put([(join(ACKNOWLEDGEMENT, source=own), refusal, 0)])
+        elif own_address is not None and header.destination == own_address and header.source != own_address:
+            nack = bytes((1, 0xFF, 0xFF, 0xFF, header.source)) + pgn_bytes(pgn)
+            self._put([(join(ACKNOWLEDGEMENT, source=own_address), nack, 0)])
 
     def _acknowledged(self, header: Header, frame: Frame) -> None:
-        answer, own = parse_acknowledgement(frame[1]), self._transport.sender.address
-        if answer is None or own is None:
+        acknowledgement, own_address = parse_acknowledgement(frame[1]), self._transport.sender.address
+        if acknowledgement is None or own_address is None:
             return
-        if header.destination == own or answer.asked_by in (own, GLOBAL):  # others ask devices, too
-            self._requests.acknowledged(header.source, answer, self._host.clock.monotonic_ns())
+        # other nodes also send requests
+        if header.destination == own_address or acknowledgement.asked_by in (own_address, GLOBAL):
+            self._requests.acknowledged(header.source, acknowledgement, self._host.clock.monotonic_ns())
 
     def _address_changed(self, now_ns: int) -> None:
-        """Tell all parts the gateway's address, if it is another one now."""
+        """Pass the gateway's address to the transport and the requests if it has changed."""
         assert self._claim is not None
         address = self._claim.address
         if address == self._transport.sender.address:
@@ -265,18 +274,18 @@ class J1939Bus:
             self._commands.finish(outcome)
         self._requests.end()
         if address is not None:
-            facts = {"link": self._link, "address": address_text(address)}
-            self._host.log.info("the gateway has an address on the bus", extra=facts)
+            fields = {"link": self._link, "address": address_text(address)}
+            self._host.log.info("the gateway claimed an address on the bus", extra=fields)
             self._requests.begin(now_ns)
         elif self._claim.conflict:
-            facts = {"link": self._link, "reason": self._claim.conflict}
-            self._host.log.warning("the gateway has no address on the bus", extra=facts)
+            fields = {"link": self._link, "reason": self._claim.conflict}
+            self._host.log.warning("the gateway has no address on the bus", extra=fields)
         self._host.forget_receivers()
 
-    # The bus and time
+    # Bus state and deadlines
 
     def opened(self, now_ns: int) -> None:
-        """As `BusProtocol.opened`."""
+        """Start monitoring messages and claim an address after the bus has opened."""
         self._missing.opened(now_ns)
         self._renewed_ns = now_ns + RENEWED_NS
         for name, station in self._stations.items():
@@ -288,7 +297,7 @@ class J1939Bus:
         self._put(())
 
     def lost(self) -> None:
-        """As `BusProtocol.lost`."""
+        """Reset all state and fail the transfers in progress after the bus was lost."""
         self._missing.lost()
         self._nodes.clear()
         self._requests.end()
@@ -302,7 +311,7 @@ class J1939Bus:
             self._commands.finish(outcome)
 
     def deadline_ns(self) -> int | None:
-        """As `BusProtocol.deadline_ns`."""
+        """Return the earliest time at which `on_deadline` must be called."""
         times = [
             self._renewed_ns,
             self._missing.deadline_ns(),
@@ -316,7 +325,7 @@ class J1939Bus:
         return min((time for time in times if time is not None), default=None)
 
     def on_deadline(self, now_ns: int) -> None:
-        """As `BusProtocol.on_deadline`."""
+        """Run all timers that are due."""
         if self._renewed_ns <= now_ns:
             self._renewed_ns = now_ns + RENEWED_NS
             for reader in self._readers():
@@ -340,17 +349,19 @@ class J1939Bus:
         return [reader for station in self._stations.values() for reader in station.readers]
 
     def _ask(self, pgn: int, address: int) -> None:
-        own = self._transport.sender.address
-        if own is not None:
-            self._put([(join(REQUEST, source=own, destination=address), pgn_bytes(pgn), 0)])
+        own_address = self._transport.sender.address
+        if own_address is not None:
+            self._put([(join(REQUEST, source=own_address, destination=address), pgn_bytes(pgn), 0)])
 
     def _put(self, frames: Sequence[Frame]) -> None:
-        """Send these and all that protocol parts have made, and have the next deadline kept."""
-        own = [] if self._claim is None else self._claim.to_send()
-        new = [*own, *self._transport.to_send(), *frames]
-        room = UNSENT_MAX - len(self._unsent)
-        self._unsent += new[:room]
-        self._dropped += max(0, len(new) - room)
+        """Send `frames` and any pending address claim and transport frames, and report an earlier deadline to
+        the driver.
+        """
+        claim_frames = [] if self._claim is None else self._claim.to_send()
+        new = [*claim_frames, *self._transport.to_send(), *frames]
+        free = UNSENT_MAX - len(self._unsent)
+        self._unsent += new[:free]
+        self._dropped += max(0, len(new) - free)
         if self._unsent and self._again_ns is None:
             if self._host.sender.send_soon(self._unsent):
                 self._unsent.clear()
@@ -364,24 +375,24 @@ class J1939Bus:
     # Commands and status
 
     def objection(self, device: str, tag: str, value: Value) -> str:
-        """As `BusProtocol.objection`."""
+        """Return why the value cannot be written to the tag, or an empty string if it can."""
         return self._commands.objection(device, tag, value)
 
     async def write(self, command: Command) -> CommandResult | None:
-        """As `BusProtocol.write`."""
+        """Execute a write command. Return None on success, otherwise the failure."""
         station, reason = self._stations[command.device], ""
         if self._claim is not None and self._claim.address is None:
-            reason = self._claim.conflict or "the gateway has no address on the bus yet"
+            reason = self._claim.conflict or "the gateway has not claimed an address on the bus yet"
         result = await self._commands.execute(command, station.address, reason or station.reason)
         self._put(())
         return result
 
     def last_message(self, device: str, tag: str) -> bytes | None:
-        """As `KeepsRawData.last_message`."""
+        """Return the raw data of the last message received for the tag, or None."""
         return self._stations[device].last_message(tag)
 
     def levels(self) -> tuple[Level, ...]:
-        """As `BusProtocol.levels`."""
+        """Return the queue depths for receiving and sending."""
         receiver = self._transport.receiver
         return (
             RECEIVING.at(len(receiver), receiver.most, receiver.counts.refused),
@@ -389,7 +400,7 @@ class J1939Bus:
         )
 
     def counters(self) -> dict[str, int]:
-        """As `BusProtocol.counters`."""
+        """Return the diagnostic counters of the bus."""
         counts = self._transport.receiver.counts
         malformed = sum(tags.malformed for station in self._stations.values() for tags in station.fault_tags)
         fast = [packets.assembler for station in self._stations.values() for packets in station.fast_packets]

@@ -1,4 +1,4 @@
-"""Carries out commands: signals in messages to a device, short or long, and clearing its faults."""
+"""Executes J1939 commands: writes signals in single-frame or multi-packet messages, and clears faults."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from gateway.core.point import Value
 
 FRAME_BYTES_MAX: Final = 8
 CLEARS: Final = {"dm3": DM3, "dm11": DM11}
-"""What a device is asked for to clear its faults (J1939-73 §5.7.3, §5.7.11)."""
+"""The PGNs to request from a device to clear its faults (J1939-73 §5.7.3, §5.7.11)."""
 
 
 class _Target(NamedTuple):
@@ -37,7 +37,7 @@ class _Target(NamedTuple):
 
 
 class Commands:
-    """Of one bus. `put` sends frames without waiting."""
+    """Executes the commands of one bus. The `put` callback sends frames without blocking."""
 
     def __init__(
         self,
@@ -63,8 +63,8 @@ class Commands:
 
     def _add(self, station: J1939Device) -> None:
         name = station.plan.name
-        for tag, place in station.plan.clears.items():
-            self._clears[name, tag] = place
+        for tag, clear_address in station.plan.clears.items():
+            self._clears[name, tag] = clear_address
         for plan, reader in zip(station.plan.messages, station.readers, strict=True):
             if plan.writable:
                 protection = None if plan.protection is None else plan.protection.make(plan.message)
@@ -74,9 +74,11 @@ class Commands:
                     self._writable[name, tag] = target, writable
 
     def objection(self, device: str, tag: str, value: Value) -> str:
-        """As `BusProtocol.objection`."""
+        """Return why the value cannot be written to the tag, or an empty string if it can."""
         if (device, tag) in self._clears:
-            return "" if value is True or value == 1 else f"found {value!r}, expected true, which clears"
+            return (
+                "" if value is True or value == 1 else f"found {value!r}, expected true to clear the faults"
+            )
         target, writable = self._writable[device, tag]
         try:
             encode(target.plan.message, writable.signal, value)
@@ -85,7 +87,11 @@ class Commands:
         return _why_unsendable(target)
 
     async def execute(self, command: Command, address: int | None, reason: str) -> CommandResult | None:
-        """As `BusProtocol.write`. `address`: of the device; None with the reason why nothing can be sent."""
+        """Execute a write command. Return None on success, otherwise the failure.
+
+        `address` is the device's address. If it is None or the gateway has no address, the command is
+        rejected with `reason`.
+        """
         if not self._has_address() or address is None:
             return _refused(command, reason)
         key, clock = (command.device, command.tag), self._clock
@@ -116,18 +122,18 @@ class Commands:
         return self._transport.sender.address is not None
 
     def finish(self, outcome: Outcome) -> None:
-        """A long message has arrived or failed."""
+        """Complete the command that is waiting for this multi-packet transfer."""
         future = self._outcomes.get(outcome.number)
         if future is not None and not future.done():
             future.set_result(outcome)
 
     def deadline_ns(self) -> int | None:
-        """When a message is due again."""
+        """Return when the next cyclic message is due, or None."""
         next_ns = min((target.sender.next_ns for target in self._targets), default=NEVER_NS)
         return None if next_ns == NEVER_NS else next_ns
 
     def on_deadline(self, now_ns: int) -> None:
-        """Send again what is due."""
+        """Resend the cyclic messages that are due."""
         for target in self._targets:
             if target.sender.next_ns <= now_ns:
                 for data in target.sender.repeated(now_ns, self._clock.wall_ns()):
@@ -139,20 +145,22 @@ class Commands:
             return
         is_long = len(data) > FRAME_BYTES_MAX
         if is_long and self._transport.sender.is_busy(_destination(target.plan.message.pgn, address)):
-            return  # it would be sent when it is old
+            return  # the data would be stale by the time it is sent
         frame = self._frame(target, data, address)
         if is_long:
             self._begin(frame)
-        elif not self._sender.send_soon([frame]):  # no retry, which could outlast the set-point
+        elif not self._sender.send_soon([frame]):  # no retry: it could be sent after the set-point expires
             return
         target.sender.again(frame)
 
     def _frame(self, target: _Target, data: bytes, address: int) -> Frame:
-        """Return the frame from the gateway, and to the device if the message has a destination."""
-        own, header = self._transport.sender.address, split(target.plan.message.identifier)
-        assert own is not None  # the caller has checked it
+        """Build a frame with the gateway as source and, if the PGN has a destination, the device as
+        destination.
+        """
+        own_address, header = self._transport.sender.address, split(target.plan.message.identifier)
+        assert own_address is not None  # checked by the caller
         priority = header.priority if target.plan.priority is None else target.plan.priority
-        identifier = join(header.pgn, source=own, destination=address, priority=priority)
+        identifier = join(header.pgn, source=own_address, destination=address, priority=priority)
         return identifier, *target.sender.frame(data, self._clock.wall_ns(), identifier)[1:]
 
     async def _send(self, command: Command, frame: Frame) -> CommandResult | None:
@@ -175,32 +183,34 @@ class Commands:
         try:
             await asyncio.wait([future], timeout=max(0, left_ns) / 1e9)
             if not future.done() and self._transport.sender.withdraw(number):
-                reason = "another long message was on its way all the time"
+                reason = "timed out waiting for another multi-packet transfer to finish"
                 return command.result(results.Outcome.EXPIRED, reason, is_passing=True)
-            found = await future
+            result = await future
         finally:
             del self._outcomes[number]
-        if isinstance(found, NotSent):
-            return command.result(results.Outcome.UNKNOWN, found.reason)
+        if isinstance(result, NotSent):
+            return command.result(results.Outcome.UNKNOWN, result.reason)
         if split(frame[0]).destination == GLOBAL:  # no node acknowledges a broadcast
             await self._sender.flush(since_ns=started_ns)
         return None
 
     def _begin(self, frame: Frame) -> tuple[int, list[Outcome]]:
         header, now_ns = split(frame[0]), self._clock.monotonic_ns()
-        begun = self._transport.send(header.pgn, frame[1], destination=header.destination, now_ns=now_ns)
+        transfer = self._transport.send(header.pgn, frame[1], destination=header.destination, now_ns=now_ns)
         self._put(())
-        return begun
+        return transfer
 
-    async def _clear(self, command: Command, place: ClearAddress, address: int) -> CommandResult | None:
+    async def _clear(
+        self, command: Command, clear_address: ClearAddress, address: int
+    ) -> CommandResult | None:
         try:
-            refusal = await self._requests.have_done(CLEARS[place.message], address, ANSWER_NS)
+            rejection = await self._requests.have_done(CLEARS[clear_address.message], address, ANSWER_NS)
         except ValueError as error:
             return command.result(results.Outcome.REJECTED, str(error), cause=RefusalCause.BUSY)
-        if refusal is None:
-            return command.result(results.Outcome.UNKNOWN, "the device did not answer")
-        if refusal:
-            return command.result(results.Outcome.REJECTED, refusal, cause=RefusalCause.DEVICE)
+        if rejection is None:
+            return command.result(results.Outcome.UNKNOWN, "the device did not respond")
+        if rejection:
+            return command.result(results.Outcome.REJECTED, rejection, cause=RefusalCause.DEVICE)
         return None
 
 

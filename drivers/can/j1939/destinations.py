@@ -1,4 +1,4 @@
-"""Tell messages apart that have the same PGN and different destinations (J1939-21 §5.1.2)."""
+"""Distinguishes messages that have the same PGN but different destinations (J1939-21 §5.1.2)."""
 
 from __future__ import annotations
 
@@ -10,12 +10,13 @@ from drivers.can.wire.j1939.identifier import GLOBAL, NULL, has_destination, spl
 
 
 def destination_of(message: Message, messages: Iterable[Message], source: int | None) -> int | None:
-    """Return the destination that frames of a database's message must have; None for any.
+    """Return the destination that frames of a database message must have, or None for any.
 
-    `messages`: all of the database. `source`: the address of the device, if it is fixed.
+    `messages` are all messages in the database. `source` is the device's address, if it is fixed.
 
-    Many databases have a placeholder there: 0x00, 0xFE or 0xFF. So the destination counts only if another
-    message of the same sender differs in it, or if the identifier names this very device and a real node.
+    Many databases use a placeholder destination (0x00, 0xFE or 0xFF). The destination therefore applies only
+    if another message from the same sender has a different one, or if the identifier names this device as
+    source and a real node as destination.
     """
     if not message.identifier & EXTENDED or not has_destination(message.pgn):
         return None
@@ -29,7 +30,7 @@ def destination_of(message: Message, messages: Iterable[Message], source: int | 
 
 
 def destinations_of_others(message: Message, messages: Iterable[Message]) -> frozenset[int]:
-    """Return the other destinations to which the database has this PGN from the same sender."""
+    """Return the other destinations that the database defines for this PGN and sender."""
     header = split(message.identifier)
     others = [
         split(other.identifier)

@@ -1,4 +1,4 @@
-"""The faults of one device, as it reports them: the tags that show them, and what came and went."""
+"""Tags for the faults that one device reports, including events when a fault appears or clears."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ from gateway.core.alarms import AlarmPriority, Fault
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 
-_SEVERE: Final = frozenset({0, 1})  # FMI: most severe
-_SLIGHT: Final = frozenset({15, 17})  # least severe
+_SEVERE: Final = frozenset({0, 1})  # FMI values marked "most severe"
+_SLIGHT: Final = frozenset({15, 17})  # FMI values marked "least severe"
 
 Report = Callable[[Collection[Fault]], None]
 
 
 class FaultTags:
-    """DM1 or DM2 of one device. The first report after the start tells all its faults as new."""
+    """The DM1 or DM2 tags of one device. All faults in the first report after startup count as new."""
 
     def __init__(
         self,
@@ -41,14 +41,14 @@ class FaultTags:
         old_version: SpnVersion,
         report: Report | None,
     ) -> None:
-        """`report`: takes the whole set of active faults, for the gateway's alarms.
+        """`report` is called with all active faults, for the gateway's alarms.
 
-        DM1 comes each second while there are faults (J1939-73 §5.7.1). Without any, only some devices repeat
-        it. So the two cases are watched apart.
+        DM1 is sent every second while there are faults (J1939-73 §5.7.1). Only some devices repeat it when
+        there are none, so the two cases have separate timeouts.
         """
         self.malformed = 0
-        self._state: Final = [(column, place) for column, place in tags if place.part != "change"]
-        self._changes: Final = [column for column, place in tags if place.part == "change"]
+        self._state: Final = [(column, address) for column, address in tags if address.part != "change"]
+        self._changes: Final = [column for column, address in tags if address.part == "change"]
         self._readings: Final = readings
         self._with_faults: Final = with_faults
         self._without_faults: Final = without_faults
@@ -63,35 +63,36 @@ class FaultTags:
         self._without_faults.suspend()
 
     def receive(self, frame: Frame) -> None:
-        """One report, put together."""
+        """Update the tags from one complete DM1 or DM2 message."""
         _identifier, data, time_ns = frame
-        found = parse(data, old_version=self._old_version)
-        if found is None:
+        report = parse(data, old_version=self._old_version)
+        if report is None:
             self.malformed += 1
             return
-        (self._without_faults if found.codes else self._with_faults).suspend()
-        (self._with_faults if found.codes else self._without_faults).data = data
-        before, self._last = self._last, found
-        values, quality = self._shown(found)
+        (self._without_faults if report.codes else self._with_faults).suspend()
+        (self._with_faults if report.codes else self._without_faults).data = data
+        before, self._last = self._last, report
+        values, quality = self._shown(report)
         old = None if before is None else self._shown(before)[0]
-        is_new = [old is None or value != old[place] for place, value in enumerate(values)]
-        for is_event, give in ((True, self._readings.event), (False, self._readings.take)):
-            places = [place for place, one in enumerate(is_new) if one is is_event]
-            if places:
-                columns = [self._state[place][0] for place in places]
-                give(
+        is_new = [old is None or value != old[index] for index, value in enumerate(values)]
+        for is_event, publish in ((True, self._readings.event), (False, self._readings.take)):
+            indexes = [index for index, changed in enumerate(is_new) if changed is is_event]
+            if indexes:
+                columns = [self._state[index][0] for index in indexes]
+                publish(
                     columns,
-                    [values[place] for place in places],
-                    [quality[place] for place in places],
+                    [values[index] for index in indexes],
+                    [quality[index] for index in indexes],
                     time_ns,
                 )
-        self._tell_changes(before.codes if before else (), found.codes, time_ns)
-        if self._report is not None:  # each time: the alarms may have lost the device meanwhile
-            is_stop = found.lamps["red_stop"] not in (None, "off")
-            self._report([_fault(code, is_stop=is_stop, of=len(found.codes)) for code in found.codes])
+        self._tell_changes(before.codes if before else (), report.codes, time_ns)
+        # report every time: the alarms may have dropped the device in the meantime
+        if self._report is not None:
+            is_stop = report.lamps["red_stop"] not in (None, "off")
+            self._report([_fault(code, is_stop=is_stop, of=len(report.codes)) for code in report.codes])
 
     def _shown(self, report: FaultReport) -> tuple[list[Value], list[Quality]]:
-        values = [_value(place, report) for _column, place in self._state]
+        values = [_value(address, report) for _column, address in self._state]
         return values, [q.BAD | q.INVALID if value is None else q.GOOD for value in values]
 
     def _tell_changes(self, before: Sequence[TroubleCode], now: Sequence[TroubleCode], time_ns: int) -> None:
@@ -106,7 +107,7 @@ class FaultTags:
 
 
 def as_structure(code: TroubleCode) -> dict[str, Value]:
-    """A fault as tags show it."""
+    """Convert a trouble code to the structure used as a tag value."""
     return {
         "spn": code.spn,
         "fmi": code.fmi,
@@ -117,22 +118,25 @@ def as_structure(code: TroubleCode) -> dict[str, Value]:
 
 
 def fault_text(code: TroubleCode) -> str:
-    """`Engine, oil pressure: below normal, most severe`; without a name the number."""
-    found = common_parameters().by_spn.get(code.spn)
-    name = f"SPN {code.spn}" if found is None else found[1].comment
+    """Describe a trouble code, such as `Engine, oil pressure: below normal, most severe`.
+
+    The SPN number is used if the parameter's name is unknown.
+    """
+    parameter = common_parameters().by_spn.get(code.spn)
+    name = f"SPN {code.spn}" if parameter is None else parameter[1].comment
     return f"{name}: {failure_mode(code.fmi)}"
 
 
-def _value(place: FaultAddress, report: FaultReport) -> Value:
-    if place.part == "list":
+def _value(address: FaultAddress, report: FaultReport) -> Value:
+    if address.part == "list":
         return [as_structure(code) for code in report.codes]
-    if place.part == "count":
+    if address.part == "count":
         return len(report.codes)
-    if place.part == "lamps":
+    if address.part == "lamps":
         return dict(report.lamps)
-    if place.part == "fault":
-        return any(code.key == (place.spn, place.fmi) for code in report.codes)
-    lamp = report.lamps[place.part]
+    if address.part == "fault":
+        return any(code.key == (address.spn, address.fmi) for code in report.codes)
+    lamp = report.lamps[address.part]
     return None if lamp is None else lamp != "off"
 
 

@@ -1,4 +1,4 @@
-"""What a device says of itself: VIN, component and software identification (J1939-71)."""
+"""Parses a device's VIN, component identification and software identification (J1939-71)."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ REPORTED_AS: Final[dict[IdentityPart, str]] = {
     "unit": "unit",
     "software": "version",
 }
-"""Names in the status of a device, the same for all protocols."""
+"""The key of each part in the device status. These keys are the same for all protocols."""
 _COMPONENT: Final[tuple[IdentityPart, ...]] = ("make", "model", "serial", "unit")
 
 
 def parts_of(pgn: int, data: bytes) -> dict[IdentityPart, str]:
-    """The texts in a message by their part; those that the device leaves empty are not there."""
-    if pgn == SOFTWARE:  # the first byte says how many fields follow
+    """Parse an identification message into its parts, omitting empty ones."""
+    if pgn == SOFTWARE:  # the first byte is the number of fields
         fields = [field for field in _fields(data[1:]) if field]
         return {"software": ", ".join(fields)} if fields else {}
     fields = _fields(data)
@@ -40,6 +40,6 @@ def parts_of(pgn: int, data: bytes) -> dict[IdentityPart, str]:
 
 
 def _fields(data: bytes) -> list[str]:
-    """Fields end with `*`. Nothing else than printable characters is taken."""
+    """Split the data into `*`-terminated fields, keeping only printable characters."""
     text = data.rstrip(b"\xff\x00").decode("latin-1")
     return ["".join(letter for letter in field if letter.isprintable()).strip() for field in text.split("*")]

@@ -1,4 +1,4 @@
-"""The NAME that the gateway has on a bus unless users give it another."""
+"""The gateway's default J1939 NAME."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Final
 
 from drivers.can.wire.j1939.name import compose
 
-OFF_VEHICLE_GATEWAY: Final = 28  # J1939-81, function in every industry group
+OFF_VEHICLE_GATEWAY: Final = 28  # J1939-81 function code, valid in every industry group
 NO_MANUFACTURER: Final = 0
 _MACHINE: Final = Path("/etc/machine-id")
 
 
 def own_name(link: str) -> int:
-    """The same at each start, and another one on each machine and link."""
+    """Return a default NAME that is stable across restarts and specific to this machine and link."""
     try:
         machine = _MACHINE.read_text(encoding="ascii", errors="replace").strip()
     except OSError:

@@ -1,4 +1,4 @@
-"""The table of common J1939 parameters that comes with the gateway, as a database."""
+"""Loads the built-in table of common J1939 parameters as a database."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ ON_REQUEST: Final = "request"
 
 @functools.cache
 def common_parameters() -> Database:
-    """Its messages, with the SPN of each signal. `cycle_ns` is 0 for those that devices send on request."""
+    """Return the built-in messages, with the SPN of each signal. `cycle_ns` is 0 for on-request messages."""
     package = Path(gateway.__file__).parent
-    places = (package.parent / TABLE, package / "share" / TABLE)  # sources, or the installed package
-    file = next(place for place in places if place.is_file())
+    candidates = (package.parent / TABLE, package / "share" / TABLE)  # source tree or installed package
+    file = next(path for path in candidates if path.is_file())
     return read_table(file.read_text(encoding="utf-8"))
 
 
 def read_table(text: str) -> Database:
-    """Lines with tabs; the first one that is no comment names the columns."""
+    """Parse a tab-separated parameter table. The first line that is not a comment holds the column names."""
     lines = [line.split("\t") for line in text.splitlines() if line and not line.startswith("#")]
     columns, rows = lines[0], lines[1:]
     signals: dict[tuple[str, int, str], list[Signal]] = {}
@@ -48,12 +48,12 @@ def read_table(text: str) -> Database:
             name=name,
             identifier=join(pgn, source=NULL),
             length=8,
-            signals=tuple(found),
+            signals=tuple(message_signals),
             is_j1939=True,
             cycle_ns=0 if cycle == ON_REQUEST else duration_ns(cycle),
             place=TABLE.name,
         )
-        for (name, pgn, cycle), found in signals.items()
+        for (name, pgn, cycle), message_signals in signals.items()
     )
 
 

@@ -1,4 +1,6 @@
-"""Asks devices for messages (J1939-21 §5.4.2), from time to time or once, and takes their refusals."""
+"""Requests messages from devices (J1939-21 §5.4.2), periodically or once, and handles their
+acknowledgements.
+"""
 
 from __future__ import annotations
 
@@ -12,46 +14,49 @@ from drivers.can.wire.j1939.control import T3_NS
 from drivers.can.wire.j1939.identifier import pgn_from
 
 ANSWER_NS: Final = T3_NS
-GAP_NS: Final = 50_000_000  # between two questions
-LATER: Final = 10  # a device that does not have it is asked so many times less often
+GAP_NS: Final = 50_000_000  # minimum interval between two requests
+LATER: Final = 10  # factor on the polling interval after a device rejects a request
 
 _ANSWERS: Final = {
     0: "",
-    1: "the device does not do this",
-    2: "the device denies access",
-    3: "the device cannot do this now",
+    1: "the device does not support this request",
+    2: "the device denied access",
+    3: "the device is busy and cannot respond",
 }
 
 
 class Acknowledgement(msgspec.Struct, frozen=True):
-    """What a device says to a request. `refusal`: empty if it did it."""
+    """A device's acknowledgement of a request. `refusal` is the reason, or empty if it is positive."""
 
     pgn: int
     refusal: str
-    asked_by: int  # address of who asked; 0xFF where the device does not say
+    asked_by: int  # address of the requester; 0xFF if the device does not give it
 
 
 def parse_acknowledgement(data: bytes) -> Acknowledgement | None:
-    """J1939-21 §5.4.4; None for what the standard does not know."""
+    """Parse an acknowledgement (J1939-21 §5.4.4).
+
+    Return None if it is too short or has an unknown control byte.
+    """
     if len(data) < 8 or data[0] not in _ANSWERS:
         return None
     return Acknowledgement(pgn_from(data[5:8]), _ANSWERS[data[0]], data[4])
 
 
 class Poll(msgspec.Struct, kw_only=True, eq=False):
-    """One message of one device that it sends only when asked."""
+    """The polling state of one on-request message of one device."""
 
     pgn: int
     every_ns: int
-    address: Callable[[], int | None]  # of the device now
-    refused: Callable[[], None]  # it does not have the message
-    is_once: bool = False  # what never changes
-    heard: bool = False  # it came unrequested since the last period; with `is_once`: it came at all
-    is_requested: bool = False  # the next message is the answer
+    address: Callable[[], int | None]  # returns the device's current address
+    refused: Callable[[], None]  # called when the device rejects the request
+    is_once: bool = False  # the content never changes, so poll only until it is received
+    heard: bool = False  # received unsolicited in this period; with `is_once`: received at all
+    is_requested: bool = False  # the next message is the response to a request
     due_ns: int = 0
 
     def received(self) -> None:
-        """Record a message. An answer does not show that the device sends it unrequested."""
+        """Record that the message arrived. A response to a request does not count as unsolicited."""
         self.heard = self.heard or self.is_once or not self.is_requested
         self.is_requested = False
 
@@ -61,79 +66,83 @@ def _due_of(poll: Poll) -> int:
 
 
 class Requests:
-    """All of one bus. `ask(pgn, address)` sends a request."""
+    """Schedules the requests of one bus. The callback `ask(pgn, address)` sends a request."""
 
-    def __init__(self, ask: Callable[[int, int], None]) -> None:
+    def __init__(self, send_request: Callable[[int, int], None]) -> None:
         self.refused = 0
-        self._ask: Final = ask
+        self._ask: Final = send_request
         self._polls: Final[list[Poll]] = []
-        self._waiting: Final[dict[tuple[int, int], asyncio.Future[str | None]]] = {}  # by PGN and address
+        self._waiting: Final[dict[tuple[int, int], asyncio.Future[str | None]]] = {}  # by (PGN, address)
         self._next_ns: int | None = None
 
     def add(self, poll: Poll) -> None:
-        """Ask for a further message."""
+        """Add a message to poll."""
         self._polls.append(poll)
 
     def begin(self, now_ns: int) -> None:
-        """The gateway has an address."""
+        """Start polling. Called when the gateway has claimed an address."""
         for number, poll in enumerate(self._polls):
             poll.heard, poll.due_ns = False, now_ns + number * GAP_NS
         self._plan()
 
     def ask_anew(self, polls: Collection[Poll], now_ns: int) -> None:
-        """Ask for these soon, whatever is known."""
+        """Schedule these polls immediately, even if their messages were already received."""
         for poll in polls:
             poll.heard, poll.due_ns = False, now_ns
         if self._next_ns is not None:
             self._plan()
 
     def end(self) -> None:
-        """It has none any more, or the bus is down."""
+        """Stop polling and end pending requests.
+
+        Called when the gateway loses its address or the bus is down.
+        """
         self._next_ns = None
         for future in self._waiting.values():
             if not future.done():
                 future.set_result(None)
 
     def deadline_ns(self) -> int | None:
-        """When the next question is due."""
+        """Return when the next request is due, or None."""
         return self._next_ns
 
     def on_deadline(self, now_ns: int) -> None:
-        """Ask for one message."""
+        """Send at most one request that is due."""
         if self._next_ns is None or now_ns < self._next_ns:
             return
         for poll in sorted([poll for poll in self._polls if poll.due_ns <= now_ns], key=_due_of):
             poll.due_ns = max(poll.due_ns + poll.every_ns, now_ns + poll.every_ns // 2)
-            was_heard, poll.heard = poll.heard, poll.is_once and poll.heard
+            was_received, poll.heard = poll.heard, poll.is_once and poll.heard
             address = poll.address()
-            if not was_heard and address is not None:
+            if not was_received and address is not None:
                 poll.is_requested = True
                 self._ask(poll.pgn, address)
                 break
         self._plan(now_ns + GAP_NS)
 
-    def acknowledged(self, source: int, answer: Acknowledgement, now_ns: int) -> None:
-        """A device has answered with yes or no instead of the message."""
-        waiting = self._waiting.get((answer.pgn, source))
+    def acknowledged(self, source: int, acknowledgement: Acknowledgement, now_ns: int) -> None:
+        """Handle a positive or negative acknowledgement from the device at `source`."""
+        waiting = self._waiting.get((acknowledgement.pgn, source))
         if waiting is not None:
             if not waiting.done():
-                waiting.set_result(answer.refusal)
+                waiting.set_result(acknowledgement.refusal)
             return
-        if not answer.refusal:
+        if not acknowledgement.refusal:
             return
         for poll in self._polls:
-            if poll.pgn == answer.pgn and poll.address() == source:
+            if poll.pgn == acknowledgement.pgn and poll.address() == source:
                 self.refused += 1
                 poll.due_ns = now_ns + LATER * poll.every_ns
                 poll.refused()
 
     async def have_done(self, pgn: int, address: int, timeout_ns: int) -> str | None:
-        """Request something that a device answers with yes or no. Why it refused, or ""; None: no answer.
+        """Send a request and wait for the device's acknowledgement.
 
-        Raises `ValueError` if the same is asked already.
+        Return "" if it is positive, the reason if it is negative, or None if none arrives. Raises
+        `ValueError` if the same request is already pending.
         """
         if (pgn, address) in self._waiting:
-            raise ValueError("the same request waits for its answer")
+            raise ValueError("the same request is already pending")
         future: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
         self._waiting[pgn, address] = future
         try:

@@ -1,4 +1,4 @@
-"""One device on the bus: where it is, and what takes its messages."""
+"""A J1939 device at run time: its current address and the receivers of its messages."""
 
 from __future__ import annotations
 
@@ -25,15 +25,15 @@ from gateway.core import quality as q
 
 FAULTS: Final[dict[FaultMessage, int]] = {"dm1": DM1, "dm2": DM2}
 _FAULT_CYCLE_NS: Final = 1_000_000_000
-"""Of DM1 while there are faults (J1939-73 §5.7.1)."""
-_ANSWER_CYCLE_MIN_NS: Final = 1_000_000_000  # requests share the bus, so fast ones may be late
+"""The cycle time of DM1 while there are active faults (J1939-73 §5.7.1)."""
+_ANSWER_CYCLE_MIN_NS: Final = 1_000_000_000  # requests share the bus, so frequent ones may be late
 
 
 class _Receiver(NamedTuple):
     """The callbacks for one message."""
 
-    frame: Receive  # takes a frame with its PGN
-    whole: Receive  # takes a message that a transport protocol has reassembled
+    frame: Receive  # called with each frame of the PGN
+    whole: Receive  # called with a message reassembled by a transport protocol
     plan: MessagePlan | None = None
 
     def accepts(self, destination: int) -> bool:
@@ -47,7 +47,7 @@ class _Receiver(NamedTuple):
 
 
 class J1939Device:
-    """One device: its address, and the receivers of its messages."""
+    """A J1939 device: its address and the receivers of its messages."""
 
     def __init__(
         self,
@@ -59,11 +59,11 @@ class J1939Device:
         report: Report | None,
         identified: Callable[[dict[str, str]], None],
     ) -> None:
-        """`report` takes its active faults, `identified` what it says of itself."""
+        """`report` is called with the device's active faults, and `identified` with its identification."""
         self.plan: Final = plan
         self.address: int | None = plan.model.source
-        self.reason = ""  # why it has no address
-        self._name: int | None = None  # the whole NAME, once it has claimed an address
+        self.reason = ""  # why the address is unknown
+        self._name: int | None = None  # the complete NAME, once the device has claimed an address
         self.readers: Final[list[MessageReader]] = []  # in the order of the plan's messages
         self.fast_packets: Final[list[FastPackets]] = []
         self._receivers: Final[dict[int, list[_Receiver]]] = {}  # by PGN
@@ -80,12 +80,12 @@ class J1939Device:
         self._add_identity()
 
     def locate(self, nodes: NodeTable) -> bool:
-        """Look where it is now. Returns whether it has moved, was found or was lost."""
+        """Look up the device's current address by its NAME. Return whether the address changed."""
         if self.plan.model.name is None:
             return False
         pattern = self.plan.model.name
         if self._name is not None and self._name in nodes.names.values():
-            pattern = NamePattern(self._name)  # this one, and no other engine
+            pattern = NamePattern(self._name)  # keep to this node, even if others match the pattern
         address, self.reason = nodes.find(pattern)
         if address is not None:
             self._name = nodes.names.get(address, self._name)
@@ -94,28 +94,30 @@ class J1939Device:
         return has_moved
 
     def show_node(self, nodes: NodeTable, time_ns: int) -> None:
-        """Its NAME and its address, where tags show them."""
+        """Publish the device's NAME and address to its tags and its identification."""
         name = None if self.address is None else nodes.names.get(self.address)
-        shown = {"name": None if name is None else text(name), "address": self.address}
+        values = {"name": None if name is None else text(name), "address": self.address}
         if name is not None:
             self._introduce({"name": text(name)})
-        for column, place in self.plan.identity:
-            if place.part in shown and shown[place.part] is not None:
-                self._readings.take((column,), (shown[place.part],), q.GOOD, time_ns)
+        for column, address in self.plan.identity:
+            if address.part in values and values[address.part] is not None:
+                self._readings.take((column,), (values[address.part],), q.GOOD, time_ns)
 
     def receivers(self, pgn: int, destination: int, *, is_whole: bool = False) -> list[Receive]:
-        """Return the callbacks for a frame of the device. `is_whole`: for a reassembled long message."""
+        """Return the callbacks for a frame from the device, or for a reassembled message if `is_whole` is
+        set.
+        """
         receivers = [receiver for receiver in self._receivers.get(pgn, ()) if receiver.accepts(destination)]
         return [receiver.whole if is_whole else receiver.frame for receiver in receivers]
 
     def needs_each(self, pgn: int) -> bool:
-        """Whether each message with this PGN counts."""
+        """Return whether every frame with this PGN is needed, not only the latest."""
         if any(receiver.frame is not receiver.whole for receiver in self._receivers.get(pgn, ())):
             return True
         return any(reader.needs_each for reader in self.readers if reader.message.pgn == pgn)
 
     def last_message(self, tag: str) -> bytes | None:
-        """As `KeepsRawData.last_message`."""
+        """Return the data of the last frame that contained the tag's signal, or None."""
         for plan, reader in zip(self.plan.messages, self.readers, strict=True):
             signal = plan.signals.get(tag)
             if signal is not None:
@@ -142,26 +144,26 @@ class J1939Device:
             protection=None if plan.protection is None else plan.protection.make(plan.message),
         )
         self.readers.append(reader)
-        frame = whole = reader.receive
+        frame = reassembled = reader.receive
         if every_ns:
-            frame = whole = _also_heard(self._poll(pgn, columns, every_ns, reader.suspend), whole)
+            frame = reassembled = _also_heard(self._poll(pgn, columns, every_ns, reader.suspend), reassembled)
         if plan.is_fast_packet:
-            self.fast_packets.append(FastPackets(whole))
+            self.fast_packets.append(FastPackets(reassembled))
             frame = self.fast_packets[-1].receive
         elif is_diagnostic(plan.message):
-            frame = DiagnosticResponses(plan.tags, self._readings, whole).receive
-        self._receivers.setdefault(pgn, []).append(_Receiver(frame, whole, plan))
+            frame = DiagnosticResponses(plan.tags, self._readings, reassembled).receive
+        self._receivers.setdefault(pgn, []).append(_Receiver(frame, reassembled, plan))
 
     def _add_faults(self, report: Report | None) -> None:
         for name, pgn in FAULTS.items():
-            tags = [(column, place) for column, place in self.plan.faults if place.message == name]
+            tags = [(column, address) for column, address in self.plan.faults if address.message == name]
             if not tags:
                 continue
-            columns = [column for column, place in tags if place.part != "change"]
+            columns = [column for column, address in tags if address.part != "change"]
             every_ns = self._request_ns([column for column, _ in tags]) or (REQUEST_NS if pgn == DM2 else 0)
             usual = _of_answers(every_ns) if every_ns else Timing()
             watch = partial(self._missing.watch, self.plan.name, self._readings, columns)
-            faults = FaultTags(
+            fault_tags = FaultTags(
                 tags,
                 self._readings,
                 with_faults=watch(Timing(cycle_ns=_FAULT_CYCLE_NS) if pgn == DM1 else usual),
@@ -169,17 +171,21 @@ class J1939Device:
                 old_version=self.plan.model.spn_version,
                 report=report if pgn == DM1 else None,
             )
-            self.fault_tags.append(faults)
+            self.fault_tags.append(fault_tags)
             if every_ns:
-                poll = self._poll(pgn, columns, every_ns, faults.suspend)
-                self._add(pgn, _also_heard(poll, faults.receive))
+                poll = self._poll(pgn, columns, every_ns, fault_tags.suspend)
+                self._add(pgn, _also_heard(poll, fault_tags.receive))
             else:
-                self._add(pgn, faults.receive)
+                self._add(pgn, fault_tags.receive)
 
     def _add_identity(self) -> None:
-        """Identification is taken whenever it comes, and asked for where tags show it."""
+        """Add receivers for the identification messages, and poll those that have tags."""
         for pgn in IDENTIFICATION:
-            tags = [(column, one.part) for column, one in self.plan.identity if PGN_OF.get(one.part) == pgn]
+            tags = [
+                (column, address.part)
+                for column, address in self.plan.identity
+                if PGN_OF.get(address.part) == pgn
+            ]
             receive = self._identity_receiver(pgn, tags)
             if tags:
                 columns = [column for column, _ in tags]
@@ -194,23 +200,25 @@ class J1939Device:
         columns = [column for column, _ in tags]
 
         def receive(frame: Frame) -> None:
-            found = parts_of(pgn, frame[1])
-            self._introduce({REPORTED_AS[part]: text for part, text in found.items()})
+            parts = parts_of(pgn, frame[1])
+            self._introduce({REPORTED_AS[part]: text for part, text in parts.items()})
             if columns:
-                values = [found.get(part) for _, part in tags]
+                values = [parts.get(part) for _, part in tags]
                 quality = [q.BAD | q.INVALID if value is None else q.GOOD for value in values]
                 self._readings.take(columns, values, quality, frame[2])
 
         return receive
 
-    def _introduce(self, further: dict[str, str]) -> None:
+    def _introduce(self, fields: dict[str, str]) -> None:
         before = dict(self._identity)
-        self._identity.update(further)
+        self._identity.update(fields)
         if self._identity != before:
             self._identified(self._identity)
 
     def _request_ns(self, columns: Sequence[int]) -> int:
-        return min((self.plan.request_ns[one] for one in columns if one in self.plan.request_ns), default=0)
+        return min(
+            (self.plan.request_ns[column] for column in columns if column in self.plan.request_ns), default=0
+        )
 
     def _poll(
         self,
@@ -221,14 +229,17 @@ class J1939Device:
         *,
         is_once: bool = False,
     ) -> Poll:
-        """Request a message periodically. `suspend` stops expecting it, when the device refuses."""
+        """Request a message periodically.
 
-        def refused() -> None:
+        `suspend` is called to stop expecting it if the device rejects the request.
+        """
+
+        def on_rejected() -> None:
             suspend()
             self._readings.mark(columns, q.BAD | q.NO_SUCH_ADDRESS)
 
         poll = Poll(
-            pgn=pgn, every_ns=every_ns, address=lambda: self.address, refused=refused, is_once=is_once
+            pgn=pgn, every_ns=every_ns, address=lambda: self.address, refused=on_rejected, is_once=is_once
         )
         self._requests.add(poll)
         self.polls.append(poll)
@@ -253,8 +264,8 @@ def _also_watched(watched: WatchedMessage, receive: Receive) -> Receive:
 
 
 def _also_heard(poll: Poll, receive: Callable[[Frame], None]) -> Receive:
-    def receive_answer(frame: Frame) -> None:
+    def receive_response(frame: Frame) -> None:
         poll.received()
         receive(frame)
 
-    return receive_answer
+    return receive_response

@@ -1,4 +1,4 @@
-"""Text recordings of CANalyzer and CANoe (.asc), which many loggers write, too."""
+"""Reader and writer for CANalyzer and CANoe text recordings (.asc), which many loggers also write."""
 
 from __future__ import annotations
 
@@ -43,7 +43,9 @@ _CLOSE_S: Final = 2
 
 
 class _Start:
-    """When the measurement began: in ns since 1970; 0 if the file does not say it."""
+    """Determines the start of the measurement, in ns since 1970, from the dates in the file
+    (0 if unknown).
+    """
 
     def __init__(self, notes: ReaderNotes, zone: datetime.tzinfo) -> None:
         self._notes: Final = notes
@@ -51,20 +53,20 @@ class _Start:
         self._head_ns: int = 0
         self._block_ns: int = 0
 
-    def say(self, what: str, text: str) -> None:
-        """`what`: `date` of the head, or the start of a block."""
+    def say(self, keyword: str, text: str) -> None:
+        """Record the date in a `date` header line or a `Begin Triggerblock` line."""
         date = parse_date(text)
         ns = 0 if date is None else wall_ns(date.replace(tzinfo=self._zone))
-        if what.lower() == "date":
+        if keyword.lower() == "date":
             self._head_ns = ns
         else:
             self._block_ns = ns
 
     def of_first(self, offset_ns: int) -> int:
-        """The start, by the first event of a block and its time in the file.
+        """Return the start of the measurement, given the time offset of a block's first event.
 
-        A block says when it was triggered, perhaps long after the start. Converters write the time of the
-        conversion in the head, and the start of the recording in the block.
+        A block's date is its trigger time, which may be long after the start. Converters, however, put the
+        time of the conversion in the header and the start of the recording in the block.
         """
         head_ns, block_ns = self._head_ns, self._block_ns
         start_ns = head_ns or block_ns
@@ -78,22 +80,22 @@ class _Start:
 
 
 def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> FrameReader:
-    """Frames in the order of the file. Other events are left out."""
+    """Yield the frames in file order, skipping other events."""
     start, start_ns, previous_ns = _Start(notes, zone), None, 0
     base, is_relative = 16, False
     for number, line in enumerate(lines, 1):
-        found = _CLASSIC.match(line)
-        if found is not None:
-            seconds, fraction, channel, digits, mark, direction, length_text, rest = found.groups()
+        classic = _CLASSIC.match(line)
+        if classic is not None:
+            seconds, fraction, channel, digits, mark, direction, length_text, rest = classic.groups()
         elif (event := _EVENT.match(line)) is not None:
             seconds, fraction, rest = event.groups()
         else:
             if (date := _DATE.match(line)) is not None:
                 start.say(date[1], date[2])
                 start_ns = None
-            elif (said := _BASE.match(line)) is not None:
-                base = 10 if said[1].lower() == "dec" else 16
-                is_relative = (said[2] or "").lower() == "relative"
+            elif (base_line := _BASE.match(line)) is not None:
+                base = 10 if base_line[1].lower() == "dec" else 16
+                is_relative = (base_line[2] or "").lower() == "relative"
             continue
         time_ns = int(seconds + fraction.ljust(9, "0")[:9])
         if is_relative:
@@ -101,7 +103,7 @@ def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> Fra
         if start_ns is None:
             start_ns = start.of_first(time_ns)
         try:
-            if found is None:
+            if classic is None:
                 recorded = _event(rest.split(), rest, base, start_ns + time_ns)
                 if recorded is not None:
                     yield recorded
@@ -115,64 +117,70 @@ def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> Fra
         yield Recorded((identifier, data, start_ns + time_ns), channel, direction in "Tt")
 
 
-def _data(words: Sequence[str], length: int, base: int) -> bytes:
-    """Raises ValueError."""
-    data = bytes.fromhex("".join(words)) if base == 16 else bytes(map(int, words))
+def _data(tokens: Sequence[str], length: int, base: int) -> bytes:
+    """Parse the data bytes. Raises ValueError if they are invalid or there are not `length` of them."""
+    data = bytes.fromhex("".join(tokens)) if base == 16 else bytes(map(int, tokens))
     if len(data) != length:
         raise ValueError(f"{length} bytes")
     return data
 
 
-def _event(words: Sequence[str], rest: str, base: int, time_ns: int) -> Recorded | None:
-    """Remote frames, errors, CAN FD and messages by name; None for what is no frame. Raises ValueError."""
-    if len(words) < 2:
+def _event(tokens: Sequence[str], rest: str, base: int, time_ns: int) -> Recorded | None:
+    """Parse a remote, error or CAN FD frame, or a message given by name.
+
+    Return None for other events. Raises ValueError if the line is malformed.
+    """
+    if len(tokens) < 2:
         return None
-    if words[0].upper() == "CANFD":
-        return _flexible(words[1:], base, time_ns)
-    if not words[0].isdecimal():
+    if tokens[0].upper() == "CANFD":
+        return _flexible(tokens[1:], base, time_ns)
+    if not tokens[0].isdecimal():
         return None
-    channel, name = words[0], words[1]
+    channel, name = tokens[0], tokens[1]
     if name.lower() == "errorframe":
         return Recorded((ERROR, b"", time_ns), channel)
-    if len(words) < 4 or words[2].lower() not in {"rx", "tx"}:
-        if name.upper() != "J1939TP" and {"rx", "tx"} & {word.lower() for word in words[2:5]}:
-            raise ValueError("no frame")  # and not another event either
+    if len(tokens) < 4 or tokens[2].lower() not in {"rx", "tx"}:
+        if name.upper() != "J1939TP" and {"rx", "tx"} & {token.lower() for token in tokens[2:5]}:
+            raise ValueError("no frame")  # has a direction, so it is a malformed frame
         return None
     identifier = _identifier(name, rest, base)
-    is_sent = words[2].lower() == "tx"
-    if words[3].lower() == "r":
+    is_sent = tokens[2].lower() == "tx"
+    if tokens[3].lower() == "r":
         return Recorded((identifier | REMOTE, b"", time_ns), channel, is_sent)
-    if words[3].lower() != "d" or len(words) < 5:
+    if tokens[3].lower() != "d" or len(tokens) < 5:
         return None
-    length = min(int(words[4], base), 8)
-    return Recorded((identifier, _data(words[5 : 5 + length], length, base), time_ns), channel, is_sent)
+    length = min(int(tokens[4], base), 8)
+    return Recorded((identifier, _data(tokens[5 : 5 + length], length, base), time_ns), channel, is_sent)
 
 
-def _flexible(words: Sequence[str], base: int, time_ns: int) -> Recorded | None:
-    """`1 Rx 123x [name] BRS ESI DLC LENGTH DATA… DURATION LENGTH FLAGS …`, behind the word CANFD."""
-    channel, direction, identifier, *rest = words
+def _flexible(tokens: Sequence[str], base: int, time_ns: int) -> Recorded | None:
+    """Parse the fields after `CANFD`: `1 Rx 123x [name] BRS ESI DLC LENGTH DATA… DURATION LENGTH FLAGS …`."""
+    channel, direction, identifier, *rest = tokens
     is_sent = direction.lower() == "tx"
     if identifier.lower() == "errorframe":
         return Recorded((ERROR, b"", time_ns), channel)
     if not (rest and rest[0] in {"0", "1"} and len(rest) > 3 and rest[1] in {"0", "1"}):
-        rest = rest[1:]  # the name of the message
+        rest = rest[1:]  # skip the message name
     switch, state, code, length_text, *data = rest
     length = int(length_text)
-    whole = _identifier(identifier, "", base)
+    can_id = _identifier(identifier, "", base)
     if length > 64:
         raise ValueError("at most 64 bytes")
     content = _data(data[:length], length, base)
-    # Behind the data: duration, bits, flags, whose bits 4 and 12 are remote frames and CAN FD.
+    # After the data come duration, bit count and flags. Flag bit 4 marks remote frames, bit 12 CAN FD.
     flags = int(data[length + 2], 16) if len(data) > length + 2 else 0
     if flags & 1 << 4 or (not length and int(code, 16)):
-        return Recorded((whole | REMOTE, b"", time_ns), channel, is_sent)
+        return Recorded((can_id | REMOTE, b"", time_ns), channel, is_sent)
     if flags & 1 << 12 or not flags or length > 8 or "1" in (switch, state):
-        whole |= FD | (BIT_RATE_SWITCH if switch == "1" else 0) | (ERROR_STATE if state == "1" else 0)
-    return Recorded((whole, content, time_ns), channel, is_sent)
+        can_id |= FD | (BIT_RATE_SWITCH if switch == "1" else 0) | (ERROR_STATE if state == "1" else 0)
+    return Recorded((can_id, content, time_ns), channel, is_sent)
 
 
 def _identifier(text: str, rest: str, base: int) -> int:
-    """`123` or `18F00400x`; of a name such as ACC, the `ID = 291` behind the data. Raises ValueError."""
+    """Parse an identifier such as `123` or `18F00400x`. Raises ValueError if it is invalid.
+
+    If `text` is a message name such as ACC, use the `ID = 291` that follows the data.
+    """
     is_extended = text[-1] in "xX"
     try:
         return identifier_of(int(text[:-1] if is_extended else text, base), is_extended=is_extended)
@@ -184,7 +192,9 @@ def _identifier(text: str, rest: str, base: int) -> int:
 
 
 class AscWriter:
-    """Writes `.asc` as CANalyzer reads it: local time, English names, three digits of the second."""
+    """Writes `.asc` files for CANalyzer, with dates in local time, English names and
+    millisecond precision.
+    """
 
     def __init__(self, file: TextIO, zone: datetime.tzinfo) -> None:
         self._file: Final = file
@@ -192,7 +202,7 @@ class AscWriter:
         self._start_ns: int | None = None
 
     def write(self, recorded: Recorded) -> None:
-        """See `Writer`."""
+        """Write one frame."""
         (identifier, data, time_ns), channel, is_sent = recorded
         if self._start_ns is None:
             self._start_ns = self._begin(time_ns)
@@ -200,26 +210,29 @@ class AscWriter:
         number = channel_number(channel)
         direction = "Tx" if is_sent else "Rx"
         mark = "x" if identifier & EXTENDED else ""
-        shown = f"{identifier & (EXTENDED_MASK if mark else STANDARD_MASK):X}{mark}"
+        id_text = f"{identifier & (EXTENDED_MASK if mark else STANDARD_MASK):X}{mark}"
         if identifier & ERROR:
             text = f"{number}  ErrorFrame"
         elif identifier & REMOTE:
-            text = f"{number}  {shown:<15} {direction}   r"
+            text = f"{number}  {id_text:<15} {direction}   r"
         elif identifier & FD:
             switch, state = int(bool(identifier & BIT_RATE_SWITCH)), int(bool(identifier & ERROR_STATE))
             flags = 1 << 12 | switch << 13 | state << 14
             code = LENGTH_CODES[len(data)]
             padded = data.ljust(FD_LENGTHS[code], b"\0").hex(" ").upper()
             text = (
-                f"CANFD {number:>3} {direction}   {shown:>9} {switch} {state} {code:x} "
+                f"CANFD {number:>3} {direction}   {id_text:>9} {switch} {state} {code:x} "
                 f"{FD_LENGTHS[code]:>2} {padded} 0 0 {flags:>8X} 0 0 0 0 0"
             )
         else:
-            text = f"{number}  {shown:<15} {direction}   d {len(data)} {data.hex(' ').upper()}"
+            text = f"{number}  {id_text:<15} {direction}   d {len(data)} {data.hex(' ').upper()}"
         self._file.write(f"{seconds:>4}.{rest // 1000:06d} {text.rstrip()}\n")
 
     def _begin(self, time_ns: int) -> int:
-        """The head, with the time of the first frame. Returns that time in whole milliseconds."""
+        """Write the header with the time of the first frame.
+
+        Return that time, rounded down to milliseconds.
+        """
         start_ns = time_ns // 1_000_000 * 1_000_000
         moment = datetime.datetime.fromtimestamp(start_ns // 1_000_000_000, self._zone)
         weekday = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")[moment.weekday()]
@@ -233,11 +246,11 @@ class AscWriter:
         return start_ns
 
     def flush(self) -> None:
-        """See `Writer`."""
+        """Flush the written frames to the file."""
         self._file.flush()
 
     def close(self) -> None:
-        """See `Writer`."""
+        """End the trigger block and close the file."""
         if self._start_ns is not None:
             self._file.write("End TriggerBlock\n")
         self._file.close()

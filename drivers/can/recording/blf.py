@@ -1,6 +1,7 @@
-"""Binary recordings of CANalyzer and CANoe (.blf).
+"""Reader and writer for CANalyzer and CANoe binary recordings (.blf).
 
-A head, then containers of objects, each compressed by itself. An object may go on in the next container.
+A file is a header followed by individually compressed containers of objects. An object may continue in the
+next container.
 """
 
 from __future__ import annotations
@@ -35,9 +36,9 @@ _OBJECT: Final = b"LOBJ"
 
 _HEAD: Final = struct.Struct("<4sL8B QQLL 8H 8H")
 _HEAD_BYTES: Final = 144
-_OBJECT_HEAD: Final = struct.Struct("<4sHHLL")  # signature, length of the head, its version, length, type
-_OBJECT_TIME: Final = struct.Struct("<LHHq")  # unit of the time, …, time since the start
-_CONTAINER: Final = struct.Struct("<H6xL4x")  # compression, length without it
+_OBJECT_HEAD: Final = struct.Struct("<4sHHLL")  # signature, header size, header version, size, type
+_OBJECT_TIME: Final = struct.Struct("<LHHq")  # time unit, …, time since the start
+_CONTAINER: Final = struct.Struct("<H6xL4x")  # compression method, uncompressed size
 _CLASSIC: Final = struct.Struct("<HBBL8s")  # channel, flags, length, identifier, data
 _FLEXIBLE: Final = struct.Struct("<HBBLLBBB5x")  # as above, then FD flags and length
 _FLEXIBLE_64: Final = struct.Struct("<BBBBLLLLLLLHBBL")
@@ -55,21 +56,21 @@ _IDENTIFIER: Final = EXTENDED | EXTENDED_MASK
 _IS_SENT: Final = 1
 _IS_REMOTE: Final = 0x80
 
-_OBJECT_BYTES_MAX: Final = 1 << 20  # of a CAN frame: 200 bytes; others may be pictures
-_CONTAINER_BYTES_MAX: Final = 64 << 20  # usual are 128 KiB
+_OBJECT_BYTES_MAX: Final = 1 << 20  # a CAN frame needs 200 bytes; other objects may be images
+_CONTAINER_BYTES_MAX: Final = 64 << 20  # typically 128 KiB
 _FLUSH_BYTES: Final = 128 << 10
 _PIECE_BYTES: Final = 64 << 10
 
 
 def read(file: BinaryIO, notes: ReaderNotes, zone: datetime.tzinfo) -> FrameReader:
-    """Frames in the order of the file; other objects are left out. A cut file is read up to its end."""
+    """Yield the frames in file order, skipping other objects. A truncated file is read as far as possible."""
     head = file.read(_HEAD.size)
     if len(head) < _HEAD.size:
         notes.skip("head", f"{len(head)} bytes", f"{_HEAD.size}")
         return
-    said = _HEAD.unpack(head)
-    file.seek(said[1])
-    start_ns = _system_time(said[14:22], zone)
+    fields = _HEAD.unpack(head)
+    file.seek(fields[1])
+    start_ns = _system_time(fields[14:22], zone)
     notes.uses_zone = notes.has_date = bool(start_ns)
     rest = b""
     for content in _containers(file, notes):
@@ -80,7 +81,7 @@ def read(file: BinaryIO, notes: ReaderNotes, zone: datetime.tzinfo) -> FrameRead
                 break
             _, head_size, _, size, kind = _OBJECT_HEAD.unpack_from(data, position)
             if size < head_size or size > _OBJECT_BYTES_MAX:
-                notes.skip(f"object of type {kind}", f"a length of {size}", "a whole object")
+                notes.skip(f"object of type {kind}", f"a length of {size}", "a valid object size")
                 position += 4
                 continue
             if position + size > len(data):
@@ -94,39 +95,39 @@ def read(file: BinaryIO, notes: ReaderNotes, zone: datetime.tzinfo) -> FrameRead
 
 
 def _containers(file: BinaryIO, notes: ReaderNotes) -> Iterator[bytes]:
-    """What is in each container; objects that stand outside of one come as they are."""
+    """Yield the uncompressed content of each container. Objects outside a container are yielded unchanged."""
     while head := file.read(_OBJECT_HEAD.size):
         if len(head) < _OBJECT_HEAD.size or not head.startswith(_OBJECT):
-            notes.skip(f"byte {file.tell() - len(head)}", head[:4].hex(" "), "LOBJ: the rest is not read")
+            notes.skip(f"byte {file.tell() - len(head)}", head[:4].hex(" "), "LOBJ; the rest is skipped")
             return
         _, _, _, size, kind = _OBJECT_HEAD.unpack(head)
         if not _OBJECT_HEAD.size <= size <= _CONTAINER_BYTES_MAX:
             notes.skip(f"byte {file.tell()}", f"an object of {size} bytes", f"at most {_CONTAINER_BYTES_MAX}")
             return
         content = file.read(size - _OBJECT_HEAD.size)
-        is_cut = len(content) < size - _OBJECT_HEAD.size
+        is_truncated = len(content) < size - _OBJECT_HEAD.size
         if kind != _LOG_CONTAINER:
             yield head + content
         elif len(content) >= _CONTAINER.size:
             compression, _ = _CONTAINER.unpack_from(content)
             packed = content[_CONTAINER.size :]
             yield _inflate(packed, notes) if compression == _DEFLATED else packed
-        if is_cut:
-            notes.skip("end", f"{len(content)} bytes", f"{size - _OBJECT_HEAD.size}: the file was cut")
+        if is_truncated:
+            notes.skip("end", f"{len(content)} bytes", f"{size - _OBJECT_HEAD.size}: the file is truncated")
             return
         file.read(size % 4)
 
 
 def _inflate(packed: bytes, notes: ReaderNotes) -> bytes:
-    """As much as can be read."""
+    """Decompress as much of a container as possible."""
     inflater = zlib.decompressobj()
     content = b""
     try:
         for start in range(0, len(packed), _PIECE_BYTES):
-            room = _CONTAINER_BYTES_MAX + 1 - len(content)
-            content += inflater.decompress(packed[start : start + _PIECE_BYTES], room)
+            remaining = _CONTAINER_BYTES_MAX + 1 - len(content)
+            content += inflater.decompress(packed[start : start + _PIECE_BYTES], remaining)
             if len(content) > _CONTAINER_BYTES_MAX:
-                notes.skip("container", "a longer one", f"at most {_CONTAINER_BYTES_MAX} bytes")
+                notes.skip("container", "an oversized container", f"at most {_CONTAINER_BYTES_MAX} bytes")
                 return b""
     except zlib.error as error:
         notes.skip("container", str(error), "compressed frames")
@@ -162,7 +163,7 @@ def _frame(data: bytes, at: int, head_size: int, size: int, kind: int, start_ns:
         if fd_flags & 1 << 4:
             identifier |= REMOTE
         start = body + _FLEXIBLE_64.size
-        # Fewer bytes may be there than the frame had: the others were 0.
+        # The object may hold fewer bytes than the frame had; the missing ones are 0.
         size = extra or size
     else:
         return None
@@ -180,7 +181,10 @@ def _flexible_flags(is_fd: int, is_switched: int, is_passive: int) -> int:
 
 
 def _system_time(fields: tuple[int, ...], zone: datetime.tzinfo) -> int:
-    """Year, month, day of the week, day, hour, minute, second, millisecond; 0 if there is none."""
+    """Convert a Windows SYSTEMTIME to ns since 1970, or return 0 if it is invalid.
+
+    The fields are year, month, day of the week, day, hour, minute, second and millisecond.
+    """
     year, month, _, day, hour, minute, second, millisecond = fields
     try:
         date = datetime.datetime(year, month, day, hour, minute, second, millisecond * 1000, tzinfo=zone)
@@ -190,7 +194,7 @@ def _system_time(fields: tuple[int, ...], zone: datetime.tzinfo) -> int:
 
 
 class BlfWriter:
-    """Writes containers of at most 128 KiB. After each `flush` the file is whole."""
+    """Writes `.blf` files in containers of at most 128 KiB. The file is valid after each `flush`."""
 
     def __init__(self, file: BinaryIO, zone: datetime.tzinfo) -> None:
         self._file: Final = file
@@ -204,23 +208,23 @@ class BlfWriter:
         self._write_head()
 
     def write(self, recorded: Recorded) -> None:
-        """See `Writer`."""
+        """Add one frame to the current container."""
         (identifier, data, time_ns), channel, is_sent = recorded
         if self._start_ns is None:
             self._start_ns = time_ns // 1_000_000 * 1_000_000
         self._last_ns = time_ns
         number = channel_number(channel)
         flags = (_IS_SENT if is_sent else 0) | (_IS_REMOTE if identifier & REMOTE else 0)
-        shown = identifier & _IDENTIFIER
+        can_id = identifier & _IDENTIFIER
         if identifier & ERROR:
             kind, body = 73, struct.pack("<H30x", number)
         elif identifier & FD:
             fd_flags = 1 | 2 * bool(identifier & BIT_RATE_SWITCH) | 4 * bool(identifier & ERROR_STATE)
             code = LENGTH_CODES[len(data)]
-            head = _FLEXIBLE.pack(number, flags, code, shown, 0, 0, fd_flags, FD_LENGTHS[code])
+            head = _FLEXIBLE.pack(number, flags, code, can_id, 0, 0, fd_flags, FD_LENGTHS[code])
             kind, body = _CAN_FD_MESSAGE, head + data.ljust(64, b"\0")
         else:
-            kind, body = 1, _CLASSIC.pack(number, flags, len(data), shown, data)
+            kind, body = 1, _CLASSIC.pack(number, flags, len(data), can_id, data)
         head_size = _OBJECT_HEAD.size + _OBJECT_TIME.size
         self._objects += (
             _OBJECT_HEAD.pack(_OBJECT, head_size, 1, head_size + len(body), kind),
@@ -269,17 +273,17 @@ class BlfWriter:
     def _fields(self, ns: int) -> tuple[int, ...]:
         if not ns:
             return (0,) * 8
-        one = datetime.datetime.fromtimestamp(ns // 1_000_000_000, self._zone)
-        clock = (one.hour, one.minute, one.second, ns // 1_000_000 % 1000)
-        return (one.year, one.month, one.isoweekday() % 7, one.day, *clock)
+        moment = datetime.datetime.fromtimestamp(ns // 1_000_000_000, self._zone)
+        clock = (moment.hour, moment.minute, moment.second, ns // 1_000_000 % 1000)
+        return (moment.year, moment.month, moment.isoweekday() % 7, moment.day, *clock)
 
     def flush(self) -> None:
-        """See `Writer`."""
+        """Write the current container, update the header and flush the file."""
         self._write_container()
         self._write_head()
         self._file.flush()
 
     def close(self) -> None:
-        """See `Writer`."""
+        """Flush and close the file."""
         self.flush()
         self._file.close()

@@ -1,4 +1,7 @@
-"""Recordings of `candump` from can-utils: with -l or -L, and as it prints frames for people."""
+"""Reader and writer for can-utils `candump` logs (-l or -L).
+
+The reader also accepts its human-readable output.
+"""
 
 from __future__ import annotations
 
@@ -41,23 +44,23 @@ _BUS_ERROR: Final = 0x80  # CAN_ERR_BUSERROR of linux/can/error.h
 
 
 def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> FrameReader:
-    """Frames in the order of the file. Its times have no zone only where they are printed as dates."""
+    """Yield the frames in file order. `zone` applies only to timestamps that are printed as dates."""
     match = _LINE.match
     from_hex = bytes.fromhex
     for number, line in enumerate(lines, 1):
-        found = match(line)
-        if found is None:
+        matched = match(line)
+        if matched is None:
             if not line.isspace():
                 try:
                     recorded = _seldom(line, notes, zone)
-                except ValueError:  # a time that there is not
+                except ValueError:  # invalid timestamp
                     recorded = None
                 if recorded is None:
                     notes.skip(number, line.strip(), _EXPECTED)
                 else:
                     yield recorded
             continue
-        seconds, fraction, channel, digits, fd_flags, data, _, direction = found.groups()
+        seconds, fraction, channel, digits, fd_flags, data, _, direction = matched.groups()
         identifier = int(digits, 16)
         if len(digits) > 3:
             identifier = identifier & _KEPT_OF_IDENTIFIER
@@ -68,7 +71,7 @@ def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> Fra
             identifier |= FD | (BIT_RATE_SWITCH if flags & 1 else 0) | (ERROR_STATE if flags & 2 else 0)
         try:
             content = from_hex(data.replace(".", ""))
-        except ValueError:  # an odd number of digits: the line was cut
+        except ValueError:  # odd number of digits: the line is truncated
             notes.skip(number, line.strip(), "two digits for each byte")
             continue
         time_ns = int(seconds + fraction.ljust(9, "0")[:9])
@@ -76,7 +79,10 @@ def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> Fra
 
 
 def _seldom(line: str, notes: ReaderNotes, zone: datetime.tzinfo) -> Recorded | None:
-    """Remote frames, and frames as they are printed for people."""
+    """Parse the less common lines: remote frames and the human-readable format.
+
+    Return None for anything else.
+    """
     if (remote := _REMOTE.match(line)) is not None:
         seconds, fraction, channel, digits, direction = remote.groups()
         identifier = _identifier(digits) | REMOTE
@@ -93,7 +99,7 @@ def _seldom(line: str, notes: ReaderNotes, zone: datetime.tzinfo) -> Recorded | 
     size = int(length)
     data = bytes.fromhex(content[0]) if content is not None else b""
     if len(data) < size:
-        return None  # cut
+        return None  # truncated line
     if len(length) == 2:  # candump writes [08] for CAN FD, and [8] for classic frames
         identifier |= FD
     return Recorded((identifier, data[:size], _time(time, notes, zone)), channel, direction == "T")
@@ -120,22 +126,22 @@ def _time(text: str | None, notes: ReaderNotes, zone: datetime.tzinfo) -> int:
 
 
 class CandumpWriter:
-    """Writes what `candump -L` writes, and `canplayer` plays."""
+    """Writes the `candump -L` log format, which `canplayer` can replay."""
 
     def __init__(self, file: TextIO) -> None:
         self._file: Final = file
 
     def write(self, recorded: Recorded) -> None:
-        """See `Writer`."""
+        """Write one frame."""
         (identifier, data, time_ns), channel, is_sent = recorded
         name = f"can{int(channel) - 1}" if channel.isdecimal() else channel
         seconds, rest = divmod(time_ns, 1_000_000_000)
         if identifier & ERROR and not identifier & EXTENDED_MASK:
-            identifier |= _BUS_ERROR  # other programs take an error without a class for a frame
+            identifier |= _BUS_ERROR  # other tools read an error with no class as a data frame
         if identifier & (EXTENDED | ERROR):
-            shown = f"{identifier & _KEPT_OF_IDENTIFIER:08X}"
+            id_text = f"{identifier & _KEPT_OF_IDENTIFIER:08X}"
         else:
-            shown = f"{identifier & STANDARD_MASK:03X}"
+            id_text = f"{identifier & STANDARD_MASK:03X}"
         if identifier & REMOTE:
             content = "#R"
         elif identifier & FD:
@@ -144,12 +150,12 @@ class CandumpWriter:
         else:
             content = f"#{data.hex().upper()}"
         direction = "T" if is_sent else "R"
-        self._file.write(f"({seconds}.{rest // 1000:06d}) {name} {shown}{content} {direction}\n")
+        self._file.write(f"({seconds}.{rest // 1000:06d}) {name} {id_text}{content} {direction}\n")
 
     def flush(self) -> None:
-        """See `Writer`."""
+        """Flush the written frames to the file."""
         self._file.flush()
 
     def close(self) -> None:
-        """See `Writer`."""
+        """Close the file."""
         self._file.close()

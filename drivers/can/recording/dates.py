@@ -1,4 +1,4 @@
-"""Dates in the heads of recordings, as programs write them on computers of many countries."""
+"""Parses the localised dates in the headers of recordings."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ _LONGEST: Final = max(map(len, _MONTH_BY_NAME))
 
 
 def parse_date(text: str) -> datetime.datetime | None:
-    """The date of `Tue Jun 01 11:43:50.084 am 2021`, without a zone; None if it is not understood.
+    """Parse a date such as `Tue Jun 01 11:43:50.084 am 2021` into a naive datetime, or return None.
 
-    One or two digits behind the seconds are milliseconds, too: python-can writes 84 ms as `.84`.
+    A fraction of one or two digits is read as milliseconds, because python-can writes 84 ms as `.84`.
     """
     text = _readable(text)
     time = _TIME.search(text)
@@ -47,7 +47,7 @@ def parse_date(text: str) -> datetime.datetime | None:
     if day is None:
         return None
     try:
-        return datetime.datetime(*day, hour, minute, second, microsecond)  # noqa: DTZ001 - the file has no zone
+        return datetime.datetime(*day, hour, minute, second, microsecond)  # noqa: DTZ001 - zone is unknown
     except ValueError:
         return None
 
@@ -57,12 +57,16 @@ def _day(text: str) -> tuple[int, int, int] | None:
         first, mark, second, third = int(numeric[1]), numeric[2], int(numeric[3]), int(numeric[4])
         if first > 31:
             return first, second, third
-        # 11.09.2002 is European, 9/11/2002 American, unless it cannot be.
+        # Read 11.09.2002 as European and 9/11/2002 as American, unless the month would exceed 12.
         day, month_number = (second, first) if mark == "/" and first <= 12 else (first, second)
         return third, month_number, day
     year = _YEAR.search(text)
-    # The last one that is a month: French and Italian Tuesdays are `mar`, as March is.
-    months = [one for word in re.findall(r"[^\W\d_]+|\d+月", text) if (one := _month(word)) is not None]
+    # Use the last month name: `mar` is also Tuesday in French and Italian.
+    months = [
+        candidate
+        for token in re.findall(r"[^\W\d_]+|\d+月", text)
+        if (candidate := _month(token)) is not None
+    ]
     month = months[-1] if months else None
     if year is None or month is None:
         return None
@@ -71,16 +75,16 @@ def _day(text: str) -> tuple[int, int, int] | None:
     return None if day_text is None else (int(year[1]), month, int(day_text[0]))
 
 
-def _month(word: str) -> int | None:
-    if word.endswith("月") and word[:-1].isdecimal():
-        return int(word[:-1])
-    word = word.lower()
-    lengths = range(min(_LONGEST, len(word)), 2, -1)
-    return next((_MONTH_BY_NAME[word[:size]] for size in lengths if word[:size] in _MONTH_BY_NAME), None)
+def _month(token: str) -> int | None:
+    if token.endswith("月") and token[:-1].isdecimal():
+        return int(token[:-1])
+    token = token.lower()
+    lengths = range(min(_LONGEST, len(token)), 2, -1)
+    return next((_MONTH_BY_NAME[token[:size]] for size in lengths if token[:size] in _MONTH_BY_NAME), None)
 
 
 def _readable(text: str) -> str:
-    """Bytes that are no UTF-8 came as surrogates: `Mär` was written in Latin-1."""
+    """Decode surrogate-escaped bytes as Latin-1 if they are not valid UTF-8, as in `Mär`."""
     try:
         return text.encode("utf-8", "surrogateescape").decode()
     except UnicodeError:

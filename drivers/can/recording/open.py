@@ -1,4 +1,7 @@
-"""Open a recording to read or to write it. Its format is known by its contents, whatever its name."""
+"""Opens recordings for reading or writing.
+
+When reading, the format is detected from the content, not the name.
+"""
 
 from __future__ import annotations
 
@@ -24,22 +27,25 @@ _TEXTS: Final[tuple[tuple[str, Callable[[str], object], _ReadText], ...]] = (
     ("log", candump.LOOKS_LIKE.match, candump.read),
 )
 _HEAD_BYTES: Final = 4096
-_LINE_CHARACTERS_MAX: Final = 4096  # of a frame of 64 bytes with all its extras: 400
+_LINE_CHARACTERS_MAX: Final = 4096  # a 64-byte frame with all optional fields needs 400
 _GZIP: Final = b"\x1f\x8b"
 _LINES_LOOKED_AT: Final = 50
 
 
 def zone_named(name: str | None) -> datetime.tzinfo:
-    """`Europe/Berlin`, `UTC`, `+02:00`; None is this computer's. Raises ValueError with what is expected."""
+    """Return the time zone for a name such as `Europe/Berlin`, `UTC` or `+02:00`, or the local zone for None.
+
+    Raises ValueError with a user-facing message if the name is invalid.
+    """
     if name is None:
         return _LocalZone()
     if name.upper() in {"UTC", "Z"}:
         return datetime.UTC
     try:
         if name[:1] in {"+", "-"}:
-            found = datetime.datetime.fromisoformat(f"2000-01-01T00:00:00{name}").tzinfo
-            assert found is not None
-            return found
+            zone = datetime.datetime.fromisoformat(f"2000-01-01T00:00:00{name}").tzinfo
+            assert zone is not None
+            return zone
         return zoneinfo.ZoneInfo(name)
     except (ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):
         raise ValueError(
@@ -48,12 +54,12 @@ def zone_named(name: str | None) -> datetime.tzinfo:
 
 
 class _LocalZone(datetime.tzinfo):
-    """The zone of this computer, with its rules for each date."""
+    """The system's local time zone, with the UTC offset that applies on each date."""
 
     def utcoffset(self, moment: datetime.datetime | None) -> datetime.timedelta | None:
         return None if moment is None else moment.replace(tzinfo=None).astimezone().utcoffset()
 
-    def dst(self, moment: datetime.datetime | None) -> datetime.timedelta | None:  # noqa: ARG002 - as in `tzinfo`
+    def dst(self, moment: datetime.datetime | None) -> datetime.timedelta | None:  # noqa: ARG002 - override
         return None
 
     def tzname(self, moment: datetime.datetime | None) -> str | None:
@@ -64,10 +70,10 @@ class _LocalZone(datetime.tzinfo):
 
 
 class Recording:
-    """A recording that is read once, from its beginning to its end, in bounded memory."""
+    """A recording that can be iterated once, from start to end, in bounded memory."""
 
     def __init__(self, path: Path, zone: datetime.tzinfo) -> None:
-        """Raises `GatewayError` if the file cannot be read, or is no recording."""
+        """Open the file. Raises `GatewayError` if it cannot be read or is not a recording."""
         self.notes: Final = ReaderNotes(str(path))
         file, head = _open(path)
         self._file: io.IOBase | BinaryIO = file
@@ -86,10 +92,10 @@ class Recording:
                 return
         self._file.close()
         found = "an empty file" if not lines else repr(lines[0].strip()[:60])
-        raise GatewayError(f"{path}: found {found}, expected a recording: asc, blf, trc, or log of candump")
+        raise GatewayError(f"{path}: found {found}, expected a recording: asc, blf, trc or candump log")
 
     def __iter__(self) -> FrameReader:
-        """Raises `GatewayError` if the disk or the compression fails."""
+        """Yield the frames. Raises `GatewayError` if reading or decompressing fails."""
         try:
             yield from self._frames
         except (OSError, EOFError) as error:
@@ -99,12 +105,12 @@ class Recording:
 
 
 def _open(path: Path) -> tuple[BinaryIO, bytes]:
-    """The file and its beginning, which is still to be read."""
+    """Open the file, decompressing gzip if needed. Return it, rewound, together with its first bytes."""
     try:
         with path.open("rb") as raw:
-            is_packed = raw.read(2) == _GZIP
+            is_gzip = raw.read(2) == _GZIP
         # `Recording` closes it.
-        file = cast("BinaryIO", gzip.open(path)) if is_packed else path.open("rb")  # noqa: SIM115
+        file = cast("BinaryIO", gzip.open(path)) if is_gzip else path.open("rb")  # noqa: SIM115
         head = file.read(_HEAD_BYTES)
         file.seek(0)
     except (OSError, EOFError) as error:
@@ -114,31 +120,37 @@ def _open(path: Path) -> tuple[BinaryIO, bytes]:
 
 
 def _decoded(head: bytes) -> tuple[str, str]:
-    """Encoding and beginning. Frames are ASCII; bytes that are no UTF-8 stand in dates and names."""
+    """Return the encoding and the decoded start of the file.
+
+    Frames are ASCII. Bytes that are not valid UTF-8 occur only in dates and names.
+    """
     if head.startswith((b"\xff\xfe", b"\xfe\xff")):
         return "utf-16", head[: len(head) & ~1].decode("utf-16", errors="replace")
     return "utf-8-sig", head.decode("utf-8-sig", errors="replace")
 
 
 def _lines(text: io.TextIOWrapper) -> Iterator[str]:
-    """Lines of any file, also of one without ends of lines."""
+    """Iterate over the lines, limiting their length in case the file has no line breaks."""
     return iter(lambda: text.readline(_LINE_CHARACTERS_MAX), "")
 
 
 def open_writer(path: Path, zone: datetime.tzinfo) -> Writer:
-    """A new recording in the format of the file's ending. Raises `GatewayError`, also if the file exists."""
-    ending = path.suffix[1:].lower()
-    if ending not in FORMATS:
+    """Create a recording in the format given by the file extension.
+
+    Raises `GatewayError` if the extension is unknown, or the file exists or cannot be created.
+    """
+    extension = path.suffix[1:].lower()
+    if extension not in FORMATS:
         raise GatewayError(f"{path}: found {path.suffix or 'no ending'}, expected .{', .'.join(FORMATS)}")
     try:
         file = os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o644), "w+b")
     except FileExistsError:
-        raise GatewayError(f"{path}: is there already, expected a new file") from None
+        raise GatewayError(f"{path}: already exists, expected a new file") from None
     except OSError as error:
         raise GatewayError(f"{path}: {error.strerror}") from error
-    if ending == "blf":
+    if extension == "blf":
         return blf.BlfWriter(file, zone)
     text = io.TextIOWrapper(file, encoding="ascii", errors="replace", newline="")
-    if ending == "asc":
+    if extension == "asc":
         return asc.AscWriter(text, zone)
-    return trc.TrcWriter(text, zone) if ending == "trc" else candump.CandumpWriter(text)
+    return trc.TrcWriter(text, zone) if extension == "trc" else candump.CandumpWriter(text)

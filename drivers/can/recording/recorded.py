@@ -1,4 +1,4 @@
-"""What readers and writers of recordings share."""
+"""Types and helpers shared by the readers and writers of recordings."""
 
 from __future__ import annotations
 
@@ -17,22 +17,24 @@ class Recorded(NamedTuple):
     """A frame of a recording."""
 
     frame: Frame
-    channel: str  # as in the file: `can0` of candump, `1` of others
-    is_sent: bool = False  # by the one who recorded
+    channel: str  # as named in the file: `can0` for candump, `1` for other formats
+    is_sent: bool = False  # transmitted by the recording node
 
 
 class ReaderNotes:
-    """What a reader found in a file besides frames."""
+    """What a reader learned about a file besides its frames: unreadable entries and the kind
+    of timestamps.
+    """
 
     def __init__(self, file: str) -> None:
         self.file: Final = file
         self.unreadable: int = 0
         self.examples: Final[list[str]] = []
-        self.uses_zone: bool = False  # the file has a local time without its zone
-        self.has_date: bool = True  # otherwise its times begin at 0
+        self.uses_zone: bool = False  # the file has local times without a time zone
+        self.has_date: bool = True  # if False, timestamps start at 0
 
     def skip(self, line: int | str, found: str, expected: str) -> None:
-        """Something is no frame and should be one: count it, and name the first ones."""
+        """Count an unreadable entry, and keep a description of the first few."""
         self.unreadable += 1
         if len(self.examples) < NAMED_MAX:
             text = shortened(found, _TEXT_MAX)
@@ -47,11 +49,11 @@ class Writer(Protocol):
         ...
 
     def flush(self) -> None:
-        """What was written so far can be read from now on, whatever happens to this program."""
+        """Write buffered frames, so that the file is readable even if this process crashes."""
         ...
 
     def close(self) -> None:
-        """End the file."""
+        """Finish and close the file."""
         ...
 
 
@@ -60,28 +62,28 @@ FrameReader = Iterator[Recorded]
 LENGTH_CODES: Final = tuple(
     next(code for code, length in enumerate(FD_LENGTHS) if length >= size) for size in range(65)
 )
-"""The data length code by the number of bytes."""
+"""The data length code (DLC) for each data length in bytes."""
 
 
 def identifier_of(number: int, *, is_extended: bool) -> int:
-    """With its flag. Raises ValueError if it has more bits than it can have."""
+    """Return the identifier, with the `EXTENDED` flag if needed. Raises ValueError if it is out of range."""
     if number > (EXTENDED_MASK if is_extended else STANDARD_MASK):
         raise ValueError(number)
     return number | EXTENDED if is_extended else number
 
 
 def channel_number(name: str) -> int:
-    """The channel as formats number it that count from 1: `can0` and `1` are both 1.
+    """Convert a channel name to a 1-based number: `can0` and `1` both give 1.
 
-    Names of adapters (`PCAN_USBBUS2`) and addresses are 1: a recording of them has one bus.
+    Adapter names (`PCAN_USBBUS2`) and addresses give 1, because such a recording has only one bus.
     """
     if name.isdecimal():
         return int(name)
-    word = name.rstrip("0123456789")
-    return int(name[len(word) :]) + 1 if word.isalpha() and word != name else 1
+    prefix = name.rstrip("0123456789")
+    return int(name[len(prefix) :]) + 1 if prefix.isalpha() and prefix != name else 1
 
 
 def wall_ns(moment: datetime.datetime) -> int:
-    """A time with its zone in ns since 1970, without the rounding of floats."""
+    """Convert an aware datetime to ns since 1970 without floating-point rounding."""
     since = moment - datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
     return (since.days * 86400 + since.seconds) * 1_000_000_000 + since.microseconds * 1000

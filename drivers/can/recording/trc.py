@@ -1,6 +1,6 @@
-"""Text recordings of PCAN-View, PCAN-Explorer and PCAN-Trace (.trc), versions 1.0 to 2.1.
+"""Reader and writer for PCAN-View, PCAN-Explorer and PCAN-Trace text recordings (.trc), versions 1.0 to 2.1.
 
-Columns as in PEAK's "CAN TRC File Format" of 2020-07-27.
+The columns follow PEAK's "CAN TRC File Format" of 2020-07-27.
 """
 
 from __future__ import annotations
@@ -53,8 +53,9 @@ _FIXED_COLUMNS: Final = {
     "1.3": "NOBdIRLD",
     "2.0": "NOTIdlD",
 }
-"""N number, O offset in ms, B bus, d direction, T type, I identifier, R reserved, L length code, l length,
-D data."""
+"""The columns of each file version: N number, O offset in ms, B bus, d direction, T type, I identifier, R
+reserved, L length code, l length, D data.
+"""
 
 _FLAGS: Final = {
     "DT": 0,
@@ -67,7 +68,7 @@ _FLAGS: Final = {
 
 
 class _Columns(msgspec.Struct, frozen=True):
-    """Where in a line what stands; -1 where the version has no such column."""
+    """The index of each column in a line, or -1 if the file version lacks it."""
 
     offset: int
     identifier: int
@@ -80,7 +81,7 @@ class _Columns(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, letters: str) -> _Columns:
-        """Raises ValueError if a column is missing that every file has."""
+        """Build the indexes from column letters. Raises ValueError if a mandatory column is missing."""
         return cls(
             offset=letters.index("O"),
             identifier=letters.index("I"),
@@ -94,27 +95,27 @@ class _Columns(msgspec.Struct, frozen=True):
 
 
 def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> FrameReader:
-    """Frames in the order of the file. Status lines and error counters are left out."""
+    """Yield the frames in file order, skipping status lines and error counters."""
     start_ns, columns = 0, _Columns.of(_FIXED_COLUMNS["1.0"])
     for number, line in enumerate(lines, 1):
-        words = line.split()
-        if not words:
+        tokens = line.split()
+        if not tokens:
             continue
-        if words[0].startswith(";"):
+        if tokens[0].startswith(";"):
             if (version := _VERSION.match(line)) is not None:
                 columns = _Columns.of(_FIXED_COLUMNS.get(version[1], _FIXED_COLUMNS["2.0"]))
-            elif (said := _COLUMNS.match(line)) is not None:
+            elif (declared := _COLUMNS.match(line)) is not None:
                 try:
-                    columns = _Columns.of(said[1].replace(",", ""))
+                    columns = _Columns.of(declared[1].replace(",", ""))
                 except ValueError:
-                    notes.skip(number, line.strip(), "the columns O, I, L and D at least")
+                    notes.skip(number, line.strip(), "at least the columns O, I, L and D")
             elif not start_ns:
                 start_ns = _start(line, zone)
             continue
         try:
-            recorded = _frame(words, columns, start_ns)
+            recorded = _frame(tokens, columns, start_ns)
         except (ValueError, IndexError, InvalidOperation):
-            notes.skip(number, line.strip(), "a line with the columns of the head")
+            notes.skip(number, line.strip(), "the columns declared in the header")
             continue
         if recorded is not None:
             notes.uses_zone, notes.has_date = bool(start_ns), bool(start_ns)
@@ -122,35 +123,43 @@ def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> Fra
 
 
 def _start(line: str, zone: datetime.tzinfo) -> int:
-    """Of a comment that says it; 0 for others. Days since 1899 in local time."""
+    """Return the start time in a header comment in ns since 1970, or 0 if it has none.
+
+    `$STARTTIME` counts days since 1899-12-30 in local time.
+    """
     if (days := _START.match(line)) is not None:
         local_ns = int(round((Decimal(days[1].replace(",", ".")) - _DAYS_TO_1970) * _NS_A_DAY, -3))
         seconds, rest_ns = divmod(local_ns, 1_000_000_000)
         local = datetime.datetime(1970, 1, 1, tzinfo=zone) + datetime.timedelta(seconds=seconds)
         return wall_ns(local) + rest_ns
-    if (words := _START_WORDS.match(line)) is not None and (date := parse_date(words[1])) is not None:
+    if (start_text := _START_WORDS.match(line)) is not None and (
+        date := parse_date(start_text[1])
+    ) is not None:
         return wall_ns(date.replace(tzinfo=zone))
     return 0
 
 
-def _frame(words: Sequence[str], columns: _Columns, start_ns: int) -> Recorded | None:
-    """None for status lines. Raises ValueError, IndexError, `InvalidOperation`."""
-    digits = words[columns.identifier]
+def _frame(tokens: Sequence[str], columns: _Columns, start_ns: int) -> Recorded | None:
+    """Parse a frame, or return None for a status line.
+
+    Raises ValueError, IndexError or `InvalidOperation` if the line is malformed.
+    """
+    digits = tokens[columns.identifier]
     flags = 0
     if columns.type >= 0:
-        kind = words[columns.type]
+        kind = tokens[columns.type]
         if kind not in _FLAGS:
             return None
         flags = _FLAGS[kind]
-    direction = words[columns.direction].lower() if columns.direction >= 0 else "rx"
+    direction = tokens[columns.direction].lower() if columns.direction >= 0 else "rx"
     if direction not in {"rx", "tx"} or digits == "FFFFFFFF":
         return None
-    whole, _, fraction = words[columns.offset].replace(",", ".").partition(".")
-    time_ns = start_ns + int(whole) * 1_000_000 + int(fraction[:6].ljust(6, "0"))
-    length = int(words[columns.length])
+    milliseconds, _, fraction = tokens[columns.offset].replace(",", ".").partition(".")
+    time_ns = start_ns + int(milliseconds) * 1_000_000 + int(fraction[:6].ljust(6, "0"))
+    length = int(tokens[columns.length])
     if columns.has_length_code and flags & FD:
         length = FD_LENGTHS[length]
-    data = words[columns.data : columns.data + length]
+    data = tokens[columns.data : columns.data + length]
     if data and data[0] == "ERROR":
         return None
     if data and data[0] == "RTR":
@@ -159,12 +168,12 @@ def _frame(words: Sequence[str], columns: _Columns, start_ns: int) -> Recorded |
     if not flags & REMOTE and len(content) != length:
         raise ValueError(length)
     identifier = identifier_of(int(digits, 16), is_extended=len(digits) > 4) | flags
-    channel = words[columns.bus] if columns.bus >= 0 else "1"
+    channel = tokens[columns.bus] if columns.bus >= 0 else "1"
     return Recorded((identifier, content, time_ns), channel, direction == "tx")
 
 
 class TrcWriter:
-    """Writes version 2.1, which PCAN-View and PCAN-Explorer read."""
+    """Writes `.trc` files of version 2.1, which PCAN-View and PCAN-Explorer read."""
 
     def __init__(self, file: TextIO, zone: datetime.tzinfo) -> None:
         self._file: Final = file
@@ -173,7 +182,7 @@ class TrcWriter:
         self._count: int = 0
 
     def write(self, recorded: Recorded) -> None:
-        """See `Writer`. Errors of the bus have no identifier in this format, and are left out."""
+        """Write one frame. Error frames are skipped because this format has no identifier for them."""
         (identifier, data, time_ns), channel, is_sent = recorded
         if self._start_ns is None:
             self._start_ns = self._begin(time_ns)
@@ -181,13 +190,13 @@ class TrcWriter:
             return
         self._count += 1
         is_extended = bool(identifier & EXTENDED)
-        shown = f"{identifier & EXTENDED_MASK:08X}" if is_extended else f"{identifier & STANDARD_MASK:04X}"
+        id_text = f"{identifier & EXTENDED_MASK:08X}" if is_extended else f"{identifier & STANDARD_MASK:04X}"
         flags = identifier & (REMOTE | FD | BIT_RATE_SWITCH | ERROR_STATE)
         kind = next((name for name, bits in _FLAGS.items() if bits == flags), "DT")
         milliseconds, rest = divmod(max(time_ns - self._start_ns, 0), 1_000_000)
         offset = f"{milliseconds}.{rest // 1000:03d}"
         self._file.write(
-            f"{self._count:>7} {offset:>13} {kind} {channel_number(channel):>2} {shown:>8} "
+            f"{self._count:>7} {offset:>13} {kind} {channel_number(channel):>2} {id_text:>8} "
             f"{'Tx' if is_sent else 'Rx'} -  {LENGTH_CODES[len(data)]:<4} {data.hex(' ').upper()}".rstrip()
             + "\r\n"
         )
@@ -207,9 +216,9 @@ class TrcWriter:
         return start_ns
 
     def flush(self) -> None:
-        """See `Writer`."""
+        """Flush the written frames to the file."""
         self._file.flush()
 
     def close(self) -> None:
-        """See `Writer`."""
+        """Close the file."""
         self._file.close()

@@ -1,4 +1,4 @@
-"""Signals in CAN frames: decoding, encoding, and the protocol of plain messages.
+"""Signals in CAN frames: decoding, encoding, and the protocol for raw CAN messages.
 
 Start with `protocol`, then `decoding`.
 """

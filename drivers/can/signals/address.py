@@ -1,7 +1,7 @@
-"""Addresses of signals: `EEC1.EngineSpeed` of a database, `0x123:24|16@1+` as DBC files write bits.
+"""Signal addresses: a database signal (`EEC1.EngineSpeed`) or a bit field in DBC notation (`0x123:24|16@1+`).
 
-Where a message has pages, the bits with the page stand in front: `0x123:0|8@1+=2:24|16@1+`.
-A signal of several pages lists them: `0x123:0|8@1+=1-3,7:24|16@1+`.
+In a multiplexed message, the multiplexer's bits and value come first: `0x123:0|8@1+=2:24|16@1+`. Several
+multiplexer values can be listed: `0x123:0|8@1+=1-3,7:24|16@1+`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, STANDARD_MASK, named
 from gateway.config.scalars import shown
 from gateway.config.values import fault
 
-_NAMED: Final = re.compile(r"([\w-]+(?: [\w-]+)*)\s*\.\s*([\w(%+-].*)")  # a long name may have any characters
+# long names may contain any character
+_NAMED: Final = re.compile(r"([\w-]+(?: [\w-]+)*)\s*\.\s*([\w(%+-].*)")
 _SIGNAL: Final = (
     r"(?P<start>[0-9]{1,5})\s*\|\s*(?P<length>[0-9]{1,5})\s*@\s*(?P<order>[01])\s*(?P<sign>[-+f])"
     r"(?:\s*\(\s*(?P<scale>[-+0-9.e]{1,30})\s*,\s*(?P<offset>[-+0-9.e]{1,30})\s*\))?"
@@ -41,7 +42,7 @@ _SHORT: Final = len("0x7ff")
 
 
 class NamedSignal(msgspec.Struct, frozen=True):
-    """A signal of the link's databases."""
+    """A signal in one of the link's databases, addressed by message and signal name."""
 
     message: str
     signal: str
@@ -51,23 +52,23 @@ class NamedSignal(msgspec.Struct, frozen=True):
 
 
 class BitField(msgspec.Struct, frozen=True):
-    """Bits of a message that no database describes."""
+    """A bit field in a message that no database describes."""
 
-    identifier: int  # with the flag EXTENDED for 29 bits; of a J1939 message its PGN
+    identifier: int  # includes the EXTENDED flag for 29 bits; the PGN if `is_pgn`
     is_pgn: bool
-    signal: Signal  # its name is the text of its bits
-    multiplexers: tuple[Signal, ...] = ()  # those above it, if it is not in every frame
+    signal: Signal  # named after its bit notation
+    multiplexers: tuple[Signal, ...] = ()  # the multiplexers that select it, if any
 
     def __str__(self) -> str:
-        place = f"pgn:{self.identifier}" if self.is_pgn else named(self.identifier)
-        return f"{place}:{self.signal.name}"
+        message = f"pgn:{self.identifier}" if self.is_pgn else named(self.identifier)
+        return f"{message}:{self.signal.name}"
 
 
 SignalAddress = NamedSignal | BitField
 
 
 def parse(text: str) -> SignalAddress | None:
-    """None if it is no address of a signal. Raises a fault (found, expected) if it is a wrong one."""
+    """Parse a signal address, or return None if the text is not one. Raises an error if it is malformed."""
     text = text.strip()
     if match := _NAMED.fullmatch(text):
         return NamedSignal(match[1], match[2])
@@ -79,13 +80,19 @@ def parse(text: str) -> SignalAddress | None:
 
 
 def parse_bits(text: str) -> Signal | None:
-    """`24|16@1+` as a signal; None if the text is no bits. Raises a fault if they are wrong."""
+    """Parse bit notation such as `24|16@1+` into a signal, or return None if the text has another form.
+
+    Raises an error if the length or scale is invalid.
+    """
     match = _ONE_SIGNAL.fullmatch(text.strip())
     return None if match is None else _signal(match)
 
 
 def parse_identifier(text: str) -> int | None:
-    """`0x123`, `0x18FEF100`: with the flag EXTENDED for 29 bits. None if it is none. Raises a fault."""
+    """Parse an identifier such as `0x123` or `0x18FEF100`, or return None if the text is not one.
+
+    A 29-bit identifier gets the EXTENDED flag. Raises an error if it is out of range.
+    """
     match = _ONE_IDENTIFIER.fullmatch(text.strip())
     return None if match is None else _identifier(match)
 
@@ -100,24 +107,26 @@ def _bit_field(text: str, match: re.Match[str]) -> BitField:
 
 
 def _in_page(match: re.Match[str]) -> tuple[Signal, tuple[Signal, ...]]:
-    """The signal and its multiplexers, each with the place of those before it in its name."""
+    """Return the signal and its multiplexers. Each name is prefixed with the multiplexers that select it."""
     multiplexers: list[Signal] = []
-    selection, place = None, ""
+    selection, prefix = None, ""
     for page in match["pages"].split(":")[:-1]:
         bits, _, value = page.partition("=")
-        found = parse_bits(bits)
-        if found is None or found.is_float or found.scale != 1 or found.offset:
-            raise fault(shown(page), "whole bits and their value, such as 0|8@1+=2")
-        found = replace(found, name=place + found.name, selection=selection, is_multiplexer=True)
-        multiplexers.append(found)
-        selection = Selection(found.name, _ranges(value))
-        place = f"{found.name}={format_ranges(selection.ranges)}:"
+        multiplexer = parse_bits(bits)
+        if multiplexer is None or multiplexer.is_float or multiplexer.scale != 1 or multiplexer.offset:
+            raise fault(shown(page), "an unscaled integer bit field and its value, such as 0|8@1+=2")
+        multiplexer = replace(
+            multiplexer, name=prefix + multiplexer.name, selection=selection, is_multiplexer=True
+        )
+        multiplexers.append(multiplexer)
+        selection = Selection(multiplexer.name, _ranges(value))
+        prefix = f"{multiplexer.name}={format_ranges(selection.ranges)}:"
     signal = _signal(match)
-    return replace(signal, name=place + signal.name, selection=selection), tuple(multiplexers)
+    return replace(signal, name=prefix + signal.name, selection=selection), tuple(multiplexers)
 
 
 def format_ranges(ranges: Iterable[range]) -> str:
-    """Format multiplexer values as an address has them: `1-3,7`."""
+    """Format multiplexer values as in an address: `1-3,7`."""
     return ",".join(
         str(span.start) if span.stop - span.start == 1 else f"{span.start}-{span.stop - 1}" for span in ranges
     )
@@ -129,18 +138,21 @@ def _ranges(text: str) -> tuple[range, ...]:
         match = _RANGE.fullmatch(part)
         span = range(int(match[1]), int(match[2] or match[1]) + 1) if match else range(0)
         if not span:
-            raise fault(shown(text), "values of the multiplexer, such as 2 or 1-3,7")
+            raise fault(shown(text), "multiplexer values such as 2 or 1-3,7")
         ranges.append(span)
     return tuple(ranges)
 
 
 def _identifier(match: re.Match[str]) -> int:
-    """29 bits where it is larger than 11 bits can be, has more than three digits, or an x behind it."""
+    """Convert a matched identifier.
+
+    It is extended if it exceeds 11 bits, has more than three hex digits or ends in x.
+    """
     digits = match["number"].lower()
     number = int(digits, 16 if digits.startswith("0x") else 10)
     if match["long"] or number > STANDARD_MASK or (digits.startswith("0x") and len(digits) > _SHORT):
         if number > EXTENDED_MASK:
-            raise fault(shown(match["number"]), f"an identifier of 29 bits, up to 0x{EXTENDED_MASK:X}")
+            raise fault(shown(match["number"]), f"a 29-bit identifier up to 0x{EXTENDED_MASK:X}")
         number |= EXTENDED
     return number
 
@@ -149,7 +161,7 @@ def _signal(match: re.Match[str]) -> Signal:
     start, length = int(match["start"]), int(match["length"])
     kind = match["sign"].lower()
     if not length or start + length > BITS_MAX:
-        raise fault(shown(match[0]), f"a length from 1 bit, and an end within {BITS_MAX} bits")
+        raise fault(shown(match[0]), f"a length of at least 1 bit, ending within {BITS_MAX} bits")
     if kind == "f" and length not in FLOAT_LENGTHS:
         raise fault(f"a floating-point number of {length} bits", "16, 32 or 64 bits")
     scale, offset = _number(match["scale"] or "1"), _number(match["offset"] or "0")

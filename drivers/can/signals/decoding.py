@@ -1,4 +1,4 @@
-"""Frames to values, by one function that is generated for the signals of a message.
+"""Decodes frames with a function that is generated for the signals of each message.
 
 ```python
 decode = compile_decoder(message, ["EngineSpeed", "TorqueMode"])
@@ -23,20 +23,26 @@ from gateway.core.quality import BAD, NO_SUCH_ADDRESS, NOT_YET_READ, Quality
 __all__ = ["ELSEWHERE", "NOT_AVAILABLE", "SENDER_ERROR", "TOO_SHORT", "Decoder", "compile_decoder"]
 
 Decoder: TypeAlias = Callable[[bytes], tuple[Sequence[Value], Sequence[Quality] | Quality]]
-"""Data of a frame → values, None where bad, and a quality for each, or 0 if all are good. Never raises."""
+"""A function that decodes frame data into values (None if bad) and their qualities (0 if all are good).
+
+It never raises.
+"""
 
 ELSEWHERE: Final = BAD | NOT_YET_READ
-"""The signal belongs to another multiplexer value. It is not in this frame: its last value still holds."""
+"""The quality of a signal that the frame's multiplexer value does not select.
+
+Its last value remains valid.
+"""
 TOO_SHORT: Final = BAD | NO_SUCH_ADDRESS
-"""The frame ends before the signal does."""
+"""The quality of a signal that extends past the end of the frame."""
 
 
 def compile_decoder(
     message: Message, names: Sequence[str], kinds: Sequence[ValueType] | None = None
 ) -> Decoder:
-    """Make the decoder of these signals of a message. Raises KeyError for a name that it does not have.
+    """Return a decoder for the named signals of a message. Raises KeyError for an unknown name.
 
-    `kinds`: types of the tags that show them; without it numbers as the database has them.
+    `kinds` are the value types of the signals' tags. They default to the numeric types from the database.
     """
     signals = [message.by_name[name] for name in names]
     types = [signal.type for signal in signals] if kinds is None else list(kinds)
@@ -58,20 +64,20 @@ def compile_decoder(
             return values, quality
         all_values: list[Value] = [None] * count
         qualities: list[Quality] = [ELSEWHERE] * count
-        for place, column in enumerate(present):
-            all_values[column] = values[place]
-            qualities[column] = quality if isinstance(quality, int) else quality[place]
+        for index, column in enumerate(present):
+            all_values[column] = values[index]
+            qualities[column] = quality if isinstance(quality, int) else quality[index]
         return all_values, qualities
 
     return decode
 
 
 def compile_present(message: Message, signals: Sequence[Signal], kinds: Sequence[ValueType]) -> Decoder:
-    """For signals that are in the frame, whatever its multiplexers say."""
+    """Return a decoder that assumes all these signals are in the frame and ignores the multiplexers."""
     ends = [_end(message, signal) for signal in signals]
     size = max([*ends, 1])
     calls = unpackings(signals, size)
-    given = {number for call in calls for number in call.signals}
+    unpacked = {number for call in calls for number in call.signals}
     sources = [
         SignalSource(
             number,
@@ -79,7 +85,7 @@ def compile_present(message: Message, signals: Sequence[Signal], kinds: Sequence
             size,
             reserved_of(signal, is_j1939=message.is_j1939, kind=kind, pgn=message.pgn),
             kind,
-            given=f"r{number}" if number in given else "",
+            given=f"r{number}" if number in unpacked else "",
         )
         for number, (signal, kind) in enumerate(zip(signals, kinds, strict=True))
     ]
@@ -87,11 +93,11 @@ def compile_present(message: Message, signals: Sequence[Signal], kinds: Sequence
     for source in sources:
         names |= source.names
     lines = ["def decode(data):"]
-    if calls:  # `struct` looks at the length itself
+    if calls:  # `struct` checks the length itself
         lines.append("    try:")
-        for place, call in enumerate(calls):
-            names[f"unpack{place}"] = unpacker(call)
-            lines.append(f"        {_tuple([f'r{number}' for number in call.signals])} = unpack{place}(data)")
+        for index, call in enumerate(calls):
+            names[f"unpack{index}"] = unpacker(call)
+            lines.append(f"        {_tuple([f'r{number}' for number in call.signals])} = unpack{index}(data)")
         lines += ["    except error:", "        return resized(data)"]
     else:
         lines += [f"    if len(data) != {size}:", "        return resized(data)"]
@@ -100,7 +106,7 @@ def compile_present(message: Message, signals: Sequence[Signal], kinds: Sequence
     if any(source.needs_whole and source.signal.is_big_endian for source in sources):
         lines.append("    b = whole(data, 'big')")
     checks = [source for source in sources if source.good]
-    lines += [f"    r{source.number} = {source.raw}" for source in checks if source.number not in given]
+    lines += [f"    r{source.number} = {source.raw}" for source in checks if source.number not in unpacked]
     values = _tuple([source.value for source in sources])
     if checks:
         lines.append(f"    if {' and '.join(source.good for source in checks)}:")
@@ -116,18 +122,21 @@ def compile_present(message: Message, signals: Sequence[Signal], kinds: Sequence
         lines.append(f"    return {values}, {qualities}")
     else:
         lines.append(f"    return {values}, 0")
-    exec("\n".join(lines), names)  # noqa: S102 - no text of a user is in it
+    exec("\n".join(lines), names)  # noqa: S102 - contains no user-supplied text
     decode: Decoder = names["decode"]  # type: ignore[assignment] # exec is untyped
 
     def resized(data: bytes) -> tuple[Sequence[Value], Sequence[Quality] | Quality]:
         if len(data) > size:
             return decode(data[:size])
         values, quality = decode(data.ljust(size, b"\0"))
-        whole = [end <= len(data) for end in ends]
+        is_complete = [end <= len(data) for end in ends]
         qualities = [quality] * len(ends) if isinstance(quality, int) else quality
         return (
-            tuple(value if is_there else None for value, is_there in zip(values, whole, strict=True)),
-            tuple(one if is_there else TOO_SHORT for one, is_there in zip(qualities, whole, strict=True)),
+            tuple(value if fits else None for value, fits in zip(values, is_complete, strict=True)),
+            tuple(
+                signal_quality if fits else TOO_SHORT
+                for signal_quality, fits in zip(qualities, is_complete, strict=True)
+            ),
         )
 
     names["resized"] = resized
@@ -135,8 +144,8 @@ def compile_present(message: Message, signals: Sequence[Signal], kinds: Sequence
 
 
 def _end(message: Message, signal: Signal) -> int:
-    """How long the frame has to be; its multiplexers belong to it."""
-    return max([signal.end, *(one.end for one in multiplexers_above(message, signal))])
+    """Return the minimum frame length that contains the signal and its multiplexers."""
+    return max([signal.end, *(multiplexer.end for multiplexer in multiplexers_above(message, signal))])
 
 
 def _tuple(items: Sequence[str]) -> str:

@@ -1,4 +1,4 @@
-"""Warnings for `gateway check`: tags that are valid, but may not show what the user expects."""
+"""Warnings for `gateway check` about tags that are valid but may not show what the user expects."""
 
 from __future__ import annotations
 
@@ -21,27 +21,30 @@ class HasMessages(Protocol):
 
     @property
     def messages(self) -> Sequence[MessagePlan]:
-        """The messages of all its devices."""
+        """The messages of all the protocol's devices."""
         ...
 
 
 def doubts_of(plan: MessagePlan, device: DeviceSpec, *, is_fd: bool) -> Iterator[Problem]:
-    """Yield the warnings for the tags of one message. `is_fd`: the link has CAN FD switched on."""
+    """Yield the warnings for the tags of one message. `is_fd` is true if the link has CAN FD enabled."""
     message = plan.message
     is_long = message.length > CLASSIC_MAX and not (message.is_j1939 or plan.is_fast_packet)
     for name, tag in zip(plan.signals, plan.tags, strict=True):
         path = (*device.tags[name].path, "at")
         if not is_fd and (message.is_fd or is_long):
-            found = f"{message}, a CAN FD message, on a link that receives none"
-            yield Problem(path, found, "`fd: true` at the link")
+            found = f"the CAN FD message {message} on a link without CAN FD"
+            yield Problem(path, found, "`fd: true` on the link")
         if states := hidden_states(tag.signal, tag.kind):
             found = (
-                f"{', '.join(map(repr, states))} beyond the range of {tag.signal.name}: the tag is bad then"
+                f"{', '.join(map(repr, states))} outside the range of {tag.signal.name}, which makes "
+                "the tag bad"
             )
             yield Problem(path, found, "`type: string` or `reserved: false` if these are values")
         if tag.kind is ValueType.FLOAT and exceeds_float(tag.signal):
-            found = f"a float tag for {tag.signal.length} bits: integers that a float rounds are uncertain"
+            found = (
+                f"a float tag for {tag.signal.length} bits: values that lose precision are marked uncertain"
+            )
             yield Problem(path, found, "`type: int`")
         if is_diagnostic(message) and is_ambiguous(tag):
-            found = f"bits of any diagnostic response in {message}: the tag is uncertain then"
+            found = f"bits that match any diagnostic response in {message}, which makes the tag uncertain"
             yield Problem(path, found, "a service and a PID, as in 0x7E8:8|8@1+=65:16|8@1+=13:24|8@1+")

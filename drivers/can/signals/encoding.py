@@ -1,4 +1,4 @@
-"""Values to frames: one signal is written into a whole frame, and nothing in it is invented.
+"""Encodes values into complete frames without inventing values for the other signals.
 
 ```python
 data = compose(message, {"TargetSpeed": 1200}, last)
@@ -21,7 +21,7 @@ from drivers.can.signals.reserved import reserved_of
 from gateway.config.scalars import one_of, shown
 from gateway.core.point import Value, ValueType
 
-_UNUSED_J1939: Final = b"\xff"  # SAE J1939-71, 5.1.4: what a sender does not have is "not available"
+_UNUSED_J1939: Final = b"\xff"  # SAE J1939-71, 5.1.4: unused bits are sent as "not available"
 
 
 def compose(
@@ -32,9 +32,9 @@ def compose(
     *,
     made_later: Collection[str] = (),
 ) -> bytes:
-    """Return the whole frame with these values. See `compose_raw`.
+    """Return the complete frame data with these values. See `compose_raw`.
 
-    Raises ValueError, with a text for users, also for a value that does not fit.
+    Raises ValueError with a user-facing message, also if a value does not fit.
     """
     raws = {name: raw_of(message, name, value) for name, value in values.items()}
     return compose_raw(message, raws, () if last is None else (last, *earlier), made_later=made_later)
@@ -49,56 +49,63 @@ def compose_raw(
     lapsed: Collection[str] = (),
     made_later: Collection[str] = (),
 ) -> bytes:
-    """Return the whole frame with these raw values. Multiplexers get the value that their signals need.
+    """Return the complete frame data with these raw values, setting multiplexers as the signals require.
 
-    Each other signal comes from `kept`, the values written earlier; else from the first of `frames`, newest
-    first, that has it, unless it has `lapsed`; else it has its start value, or is "not available" on J1939.
-    `made_later`: a counter, a checksum.
+    Every other signal is taken from `kept` (values written earlier), or else from the first of `frames`
+    (newest first) that contains it, unless it is in `lapsed`. Failing that, it gets its start value, or "not
+    available" on J1939. Signals in `made_later`, such as a counter or checksum, are left to the caller.
 
-    Raises ValueError, with a text for users, if a signal would have to be invented.
+    Raises ValueError with a user-facing message if the value of a signal is unknown.
     """
     raws, last = dict(raws), frames[0] if frames else None
     for name in [*raws]:
         _select(message, name, raws, last, kept)
     if last is None and message.is_partial:
-        raise ValueError(f"found no frame of {message} yet, expected one: nothing else tells its other bits")
+        raise ValueError(f"found no frame of {message} yet, expected one first: its other bits are unknown")
     filler = _UNUSED_J1939 if message.is_j1939 else b"\0"
     data = bytearray((last or b"").ljust(message.length, filler))
     for name in raws:
         if message.by_name[name].end > len(data):
             raise ValueError(f"found {name} outside the {len(data)} bytes of {message}, expected it inside")
-    given = {name: raw for name, raw in kept.items() if name not in raws} | raws
-    _put_all(message, given, raws, data)
+    values = {name: raw for name, raw in kept.items() if name not in raws} | raws
+    _put_all(message, values, raws, data)
     for signal in sorted(message.signals, key=lambda each: not each.is_multiplexer):
-        if signal.name in given or signal.name in made_later or not is_present(message, signal, data):
+        if signal.name in values or signal.name in made_later or not is_present(message, signal, data):
             continue
         if signal.name in lapsed:
             put_raw(signal, _start(message, signal, has_lapsed=True), data)
         elif last is None or not is_present(message, signal, last):
-            found = next((raw_bits(signal, one) for one in frames if is_present(message, signal, one)), None)
-            put_raw(signal, _start(message, signal) if found is None else found, data)
+            previous = next(
+                (raw_bits(signal, frame) for frame in frames if is_present(message, signal, frame)), None
+            )
+            put_raw(signal, _start(message, signal) if previous is None else previous, data)
         if signal.is_multiplexer:
-            _put_all(message, given, raws, data)
-    _put_all(message, given, raws, data)  # again, as bits may belong to several signals
+            _put_all(message, values, raws, data)
+    _put_all(message, values, raws, data)  # repeated because signals may overlap
     return bytes(data)
 
 
-def _put_all(message: Message, given: Mapping[str, int], required: Collection[str], data: bytearray) -> None:
-    """Write the required signals, and the others where the frame has them. Multiplexers come first."""
+def _put_all(message: Message, values: Mapping[str, int], required: Collection[str], data: bytearray) -> None:
+    """Write the required signals, and the others if they are present in the frame.
+
+    Multiplexers come first.
+    """
     for name in required:
-        put_raw(message.by_name[name], given[name], data)
-    for name in sorted(given, key=lambda each: not message.by_name[each].is_multiplexer):
+        put_raw(message.by_name[name], values[name], data)
+    for name in sorted(values, key=lambda each: not message.by_name[each].is_multiplexer):
         if name in required or is_present(message, message.by_name[name], data):
-            put_raw(message.by_name[name], given[name], data)
+            put_raw(message.by_name[name], values[name], data)
 
 
 def is_present(message: Message, signal: Signal, data: bytes | bytearray) -> bool:
-    """Whether a frame has the signal: it is long enough, and its multiplexers say so."""
+    """Return whether a frame contains the signal: it is long enough and its multiplexers
+    select the signal.
+    """
     if signal.end > len(data):
         return False
     below = signal
     for multiplexer in multiplexers_above(message, signal):
-        assert below.selection is not None  # else there is no multiplexer above it
+        assert below.selection is not None  # a signal with a multiplexer has a selection
         if multiplexer.end > len(data) or raw_number(multiplexer, bytes(data)) not in below.selection:
             return False
         below = multiplexer
@@ -108,51 +115,56 @@ def is_present(message: Message, signal: Signal, data: bytes | bytearray) -> boo
 def _select(
     message: Message, name: str, raws: dict[str, int], last: bytes | None, kept: Mapping[str, int]
 ) -> None:
-    """Give the multiplexers above a signal the values with which it is in the frame."""
+    """Set the signal's multiplexers in `raws` to values that select it."""
     below = message.by_name[name]
     for multiplexer in multiplexers_above(message, below):
         selection = below.selection
-        assert selection is not None  # else there is no multiplexer above it
-        given = raws.get(multiplexer.name)
-        if given is None:
+        assert selection is not None  # a signal with a multiplexer has a selection
+        requested = raws.get(multiplexer.name)
+        if requested is None:
             seen = None if last is None or multiplexer.end > len(last) else raw_number(multiplexer, last)
             seen = kept.get(multiplexer.name, seen)
             raws[multiplexer.name] = seen if seen is not None and seen in selection else selection.first
-        elif given not in selection:
-            wanted = one_of(
-                str(one.start) if len(one) == 1 else f"{one[0]} to {one[-1]}" for one in selection.ranges
+        elif requested not in selection:
+            allowed = one_of(
+                str(span.start) if len(span) == 1 else f"{span[0]} to {span[-1]}" for span in selection.ranges
             )
-            found = f"{multiplexer.name} = {given} with {below.name}"
-            raise ValueError(f"found {found}, expected {wanted}, as {below.name} is in no other frame")
+            found = f"{multiplexer.name} = {requested} with {below.name}"
+            raise ValueError(
+                f"found {found}, expected {allowed}, the only selection that includes {below.name}"
+            )
         below = multiplexer
 
 
 def raw_of(message: Message, name: str, value: Value) -> int:
-    """Return the raw value of a signal by its name. See `encode`."""
+    """Return the raw value for the named signal. See `encode`."""
     return encode(message, message.by_name[name], value)
 
 
 def encode(message: Message, signal: Signal, value: Value) -> int:
-    """Return the bits of a value, as a number. Raises ValueError, for users, if it does not fit."""
+    """Convert a value to the signal's raw value.
+
+    Raises ValueError with a user-facing message if it does not fit.
+    """
     name = signal.name
     if isinstance(value, str):
-        found = next((raw for raw, text in signal.labels if text == value), None)
-        if found is None:
+        labelled = next((raw for raw, text in signal.labels if text == value), None)
+        if labelled is None:
             raise ValueError(
                 f"found {shown(value)} for {name}, expected {one_of(text for _, text in signal.labels)}"
             )
-        return found
+        return labelled
     if not isinstance(value, bool | int | float) or not math.isfinite(value):
         raise ValueError(f"found {shown(value)} for {name}, expected a number")
     if not any(raw * signal.scale + signal.offset == value for raw, _ in signal.labels):
-        _check_range(signal, value)  # a named state may be beyond it
+        _check_range(signal, value)  # a labelled value may be outside the range
     if signal.is_float:
         number = (value - signal.offset) / signal.scale
         try:
             return int.from_bytes(struct.pack(f"<{FLOAT_CODES[signal.length]}", number), "little")
         except OverflowError:
             raise ValueError(
-                f"found {value:g} for {name}, expected what fits into {signal.length} bits"
+                f"found {value:g} for {name}, expected a number that fits in {signal.length} bits"
             ) from None
     exact = Fraction(str(float(value)) if isinstance(value, float) else int(value)) - Fraction(
         str(signal.offset)
@@ -161,14 +173,14 @@ def encode(message: Message, signal: Signal, value: Value) -> int:
     lowest = -(1 << signal.length - 1) if signal.is_signed else 0
     highest = lowest + (1 << signal.length) - 1
     if not lowest <= raw <= highest:
-        ends = sorted(one * signal.scale + signal.offset for one in (lowest, highest))
+        ends = sorted(limit * signal.scale + signal.offset for limit in (lowest, highest))
         raise ValueError(
-            f"found {value:g} for {name}, expected {ends[0]:g} to {ends[1]:g}, which fits into its bits"
+            f"found {value:g} for {name}, expected {ends[0]:g} to {ends[1]:g}, the range of its bits"
         )
     reserved = reserved_of(signal, is_j1939=message.is_j1939, kind=ValueType.INT, pgn=message.pgn)
     if any(raw in span for span, _ in reserved):
         raise ValueError(
-            f"found {value:g} for {name}, expected a value: its bits would say that there is none"
+            f"found {value:g} for {name}, expected another value: this one is reserved to mean no valid value"
         )
     return raw
 
@@ -184,12 +196,12 @@ def _check_range(signal: Signal, value: float) -> None:
         else:
             limits = f"at least {low:g}" if signal.high is None else f"{low:g} to {high:g}"
         raise ValueError(
-            f"found {value:g} for {signal.name}, expected {limits}{unit}, as the database has it"
+            f"found {value:g} for {signal.name}, expected {limits}{unit}, as defined in the database"
         )
 
 
 def can_be_unavailable(message: Message, signal: Signal) -> bool:
-    """Return whether a J1939 signal with all bits set means "not available", and so changes nothing."""
+    """Return whether setting all bits of a J1939 signal means "not available", which receivers ignore."""
     raw = -1 if signal.is_signed else (1 << signal.length) - 1
     return any(raw in span for span, _ in reserved_of(signal, is_j1939=True, pgn=message.pgn))
 
@@ -205,21 +217,21 @@ def _start(message: Message, signal: Signal, *, has_lapsed: bool = False) -> int
     if has_lapsed:
         raise ValueError(
             f"found no current value of {signal.name} in {message}, expected a new command for it first, or "
-            "a start value in the database: its last value is too old to be sent again"
+            "a start value in the database: its last value is too old to resend"
         )
     raise ValueError(
         f"found no frame of {message} yet and no start value of {signal.name}, expected one of them: the "
-        "other signals of the message would have to be invented"
+        "other signals of the message are unknown"
     )
 
 
 def put_raw(signal: Signal, raw: int, data: bytearray) -> None:
-    """Write the bits of one signal. `data` has to be long enough."""
+    """Write a signal's raw value into `data`, which must be long enough."""
     order: Literal["big", "little"] = "big" if signal.is_big_endian else "little"
     mask = (1 << signal.length) - 1
     shift = 8 * len(data) - signal.first_bit - signal.length if signal.is_big_endian else signal.start
-    whole = int.from_bytes(data, order) & ~(mask << shift) | (raw & mask) << shift
-    data[:] = whole.to_bytes(len(data), order)
+    frame_bits = int.from_bytes(data, order) & ~(mask << shift) | (raw & mask) << shift
+    data[:] = frame_bits.to_bytes(len(data), order)
 
 
 def raw_bits(signal: Signal, data: bytes) -> int:

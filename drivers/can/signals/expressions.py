@@ -1,6 +1,6 @@
-"""Source for one signal: its raw value out of the frame, what is wrong with it, and its scaled value.
+"""Generates the Python expressions that extract, validate and scale one signal.
 
-Only numbers of a database get into the source, never a name or a text of it.
+Only numbers from a database end up in the generated source, never its names or texts.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from gateway.core.point import Value, ValueType
 from gateway.core.quality import BAD, OVERFLOW, UNCERTAIN, Quality
 
 FLOAT_CODES: Final = {16: "e", 32: "f", 64: "d"}
-_EXACT_BITS: Final = 63  # up to here whole numbers are divided faster than they are multiplied as floats
-_FLOAT_WHOLE_MAX: Final = 1 << 53  # every integer up to it is a float
-_INT_MIN, _INT_MAX = -(1 << 63), (1 << 64) - 1  # what the journal and the payloads can hold
+_EXACT_BITS: Final = 63  # up to this width, integer division is faster than float multiplication
+_FLOAT_WHOLE_MAX: Final = 1 << 53  # floats represent all integers up to this exactly
+_INT_MIN, _INT_MAX = -(1 << 63), (1 << 64) - 1  # range that the journal and payloads support
 TOO_WIDE: Final = BAD | OVERFLOW
-"""The value needs more than 64 bits."""
+"""The quality of a value that needs more than 64 bits."""
 INEXACT: Final = UNCERTAIN | OVERFLOW
-"""The value is exact here, but receivers of a float tag will round it."""
+"""The quality of an integer that is exact here but that consumers of a float tag will round."""
 
 
 def exceeds_float(signal: Signal) -> bool:
@@ -37,9 +37,9 @@ def _extremes(signal: Signal) -> list[int | float]:
 
 
 class SignalSource:
-    """Of one signal in a frame of `size` bytes. `kind`: type of the tag that shows it.
+    """The generated source code for one signal in a frame of `size` bytes.
 
-    `given`: the variable that has its raw value already.
+    `kind` is the value type of its tag. `given` names a variable that already holds its raw value, if any.
     """
 
     def __init__(
@@ -47,18 +47,18 @@ class SignalSource:
     ) -> None:
         self.number: Final = number
         self.signal: Final = signal
-        self.names: Final[dict[str, object]] = {}  # what the source calls
-        self.needs_whole: Final = not given and self._within() is None  # the frame as one number
+        self.names: Final[dict[str, object]] = {}  # globals that the generated code calls
+        self.needs_whole: Final = not given and self._within() is None  # needs the frame as one integer
         self.raw: Final = given or self._raw(size)
         self.good, self.bad = self._checks(reserved, given)
-        self.doubtful = "None"  # the value where it is not good
+        self.doubtful = "None"  # expression for the value if the quality is not good
         if kind in {ValueType.INT, ValueType.FLOAT} and exceeds_float(signal):
             self._check_width(given or f"r{number}", kind)
         is_named = bool(self.good or given)
         self.value: Final = self._value((given or f"r{number}") if is_named else f"({self.raw})", kind)
 
     def _within(self) -> tuple[int, int] | None:
-        """(byte, shift) of a signal that lies in one byte."""
+        """Return (byte index, shift) if the signal lies within one byte, otherwise None."""
         signal = self.signal
         first = signal.start
         lowest = first - signal.length + 1 if signal.is_big_endian else first
@@ -70,8 +70,8 @@ class SignalSource:
         mask = (1 << signal.length) - 1
         within = self._within()
         if within is not None:
-            place, shift = within
-            text = f"data[{place}]" + (f" >> {shift}" if shift else "")
+            index, shift = within
+            text = f"data[{index}]" + (f" >> {shift}" if shift else "")
             text += "" if shift + signal.length == 8 else f" & {mask}"
         elif signal.is_big_endian:
             shift = 8 * size - signal.first_bit - signal.length
@@ -87,23 +87,25 @@ class SignalSource:
             return f"(({text}) ^ {top}) - {top}"
         return text
 
-    def _checks(self, reserved: Reserved, given: str) -> tuple[str, str]:
-        """The condition for a value, and the expression for the quality where there is none."""
-        raw = given or f"r{self.number}"
+    def _checks(self, reserved: Reserved, raw_variable: str) -> tuple[str, str]:
+        """Return the condition under which the value is good, and the expression for its
+        quality otherwise.
+        """
+        raw = raw_variable or f"r{self.number}"
         if self.signal.is_float:
             return f"{raw} - {raw} == 0.0", str(NOT_AVAILABLE)
         if not reserved:
             return "", ""
         self.names[f"judge{self.number}"] = _judge(reserved)
         highest = (1 << self.signal.length - self.signal.is_signed) - 1
-        spans = _joined([one for one, _ in reserved])
+        spans = _joined([span for span, _ in reserved])
         if len(spans) == 1 and spans[0].stop > highest:
             return f"{raw} < {spans[0].start}", f"judge{self.number}({raw})"
-        listed = [f"not {one.start} <= {raw} < {one.stop}" for one in spans]
+        listed = [f"not {span.start} <= {raw} < {span.stop}" for span in spans]
         return " and ".join(listed), f"judge{self.number}({raw})"
 
     def _check_width(self, raw: str, kind: ValueType) -> None:
-        """Add the conditions that the tag's type holds the value exactly."""
+        """Add conditions that check that the tag's type can hold the value exactly."""
         value = self._value(raw, ValueType.INT)
         if not all(_INT_MIN <= extreme <= _INT_MAX for extreme in _extremes(self.signal)):
             self._require(f"{_INT_MIN} <= {value} <= {_INT_MAX}", TOO_WIDE)
@@ -132,7 +134,7 @@ class SignalSource:
         if signal.is_float or (is_long and signal.type is not ValueType.INT):
             text = raw if signal.scale == 1 else f"{raw} * {float(signal.scale)!r}"
             return f"{text} + {float(signal.offset)!r}" if signal.offset else text
-        # A whole number divided once is rounded once: 0.1 times 3 is 0.3.
+        # Use integer arithmetic and a single division, so that 3 times 0.1 gives exactly 0.3.
         text = raw if factor == 1 else f"{raw} * {factor}"
         text = f"{text} + {shift}" if shift else text
         if divisor != 1:
@@ -142,34 +144,36 @@ class SignalSource:
 
 def _joined(spans: list[range]) -> list[range]:
     joined: list[range] = []
-    for one in sorted(spans, key=lambda span: span.start):
-        if joined and one.start <= joined[-1].stop:
-            joined[-1] = range(joined[-1].start, max(joined[-1].stop, one.stop))
+    for current in sorted(spans, key=lambda span: span.start):
+        if joined and current.start <= joined[-1].stop:
+            joined[-1] = range(joined[-1].start, max(joined[-1].stop, current.stop))
         else:
-            joined.append(one)
+            joined.append(current)
     return joined
 
 
 def _judge(reserved: Reserved) -> Callable[[int], Quality]:
-    def judge(raw: int) -> Quality:
-        return next(quality for one, quality in reserved if raw in one)
+    def quality_of(raw: int) -> Quality:
+        return next(quality for span, quality in reserved if raw in span)
 
-    return judge
+    return quality_of
 
 
 def float_reader(length: int) -> Callable[[int], float]:
-    """Makes an IEEE 754 number of its bits."""
+    """Return a function that interprets a raw value as an IEEE 754 float of `length` bits."""
     unpack, size = struct.Struct(f"<{FLOAT_CODES[length]}").unpack, length // 8
 
     def read(raw: int) -> float:
-        found: float = unpack(raw.to_bytes(size, "little"))[0]
-        return found
+        number: float = unpack(raw.to_bytes(size, "little"))[0]
+        return number
 
     return read
 
 
 def text_reader(signal: Signal) -> Callable[[int], Value]:
-    """The name of a value; or the characters, where there is no value table and they are whole bytes."""
+    """Return a function that converts a raw value to its label, or to characters if there is
+    no value table.
+    """
     if signal.labels:
         labels = dict(signal.labels)
         return lambda raw: labels.get(raw, str(raw))

@@ -1,4 +1,4 @@
-"""Messages that are not one frame each: fast packets of NMEA 2000, and diagnostic responses by ISO-TP."""
+"""Messages that can span several frames: NMEA 2000 fast packets and ISO-TP diagnostic responses."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from drivers.can.wire.frame import EXTENDED, FD, Frame
 from drivers.can.wire.j1939.fast_packet import FRAME_BYTES, FastPacketAssembler, is_fast_packet
 from gateway.core import quality as q
 
-_RESPONSES: Final = range(0x7E8, 0x7F0)  # ISO 15765-4; with 29 bits 0x18DA and two addresses
+_RESPONSES: Final = range(0x7E8, 0x7F0)  # ISO 15765-4; the 29-bit form is 0x18DA plus two addresses
 _PHYSICAL_PGN: Final = 0xDA00
-_SINGLE, _FIRST, _CONSECUTIVE = 0, 1, 2  # ISO 15765-2: types of frames
+_SINGLE, _FIRST, _CONSECUTIVE = 0, 1, 2  # ISO 15765-2 frame types
 _SERVICES: Final = range(0x41, 0x80)  # first byte of a response
 _HEADER_BYTES: Final = 3  # length, service and PID
 
 
 def uses_fast_packets(message: Message) -> bool:
-    """Return whether the signals of a message count from the start of a reassembled fast-packet message.
+    """Return whether a message's signal positions refer to a reassembled fast-packet message.
 
-    Some databases describe the single frames instead, with the frame's index as a multiplexer.
+    Some databases describe the individual frames instead, with the frame index as a multiplexer.
     """
     if not message.identifier & EXTENDED or message.is_partial or message.is_fd:
         return False
@@ -35,18 +35,18 @@ def uses_fast_packets(message: Message) -> bool:
 
 
 class FastPackets:
-    """Passes reassembled messages on to `receive`."""
+    """Reassembles fast packets and passes each complete message to `receive`."""
 
     def __init__(self, receive: Receive) -> None:
         self.assembler: Final = FastPacketAssembler()
         self._receive: Final = receive
 
     def receive(self, frame: Frame) -> None:
-        """Take one frame."""
+        """Add one frame, and pass on the message if it is complete."""
         identifier, data, time_ns = frame
-        whole = data if identifier & FD else self.assembler.receive(data, time_ns)
-        if whole is not None:
-            self._receive((identifier, whole, time_ns))
+        message_data = data if identifier & FD else self.assembler.receive(data, time_ns)
+        if message_data is not None:
+            self._receive((identifier, message_data, time_ns))
 
 
 def is_diagnostic(message: Message) -> bool:
@@ -62,10 +62,11 @@ def is_ambiguous(tag: TagSignal) -> bool:
 
 
 class DiagnosticResponses:
-    """Filters the responses to another tester, which the gateway only overhears.
+    """Filters the diagnostic responses to another tester, which the gateway receives passively.
 
-    Only single frames are decoded, without their padding: the parts of a long response have other data in the
-    same bits. Frames pass unchanged until one shows that the identifier is used for diagnostics.
+    Only single frames are decoded, without their padding, because the frames of a multi-frame response carry
+    other data in the same bits. Frames pass unchanged until one shows that the identifier is used for
+    diagnostics.
     """
 
     def __init__(self, tags: Sequence[TagSignal], readings: Readings, receive: Receive) -> None:
@@ -76,7 +77,7 @@ class DiagnosticResponses:
         self._is_confirmed = False
 
     def receive(self, frame: Frame) -> None:
-        """Take one frame."""
+        """Pass a frame on unless it is part of a multi-frame or other non-decodable diagnostic exchange."""
         identifier, data, time_ns = frame
         kind, length = divmod(data[0], 16) if len(data) >= _HEADER_BYTES else (-1, 0)
         if kind == _SINGLE and 0 < length < len(data) and data[1] in _SERVICES:

@@ -1,4 +1,4 @@
-"""Addresses of tags to signals of messages; what is wrong with them, in words that help."""
+"""Resolves tag addresses to messages and signals, with helpful errors for those that do not resolve."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from drivers.can.wire.frame import EXTENDED
 from gateway.config.scalars import near, one_of
 from gateway.core.point import ValueType
 
-_PGN_LOW: Final = 8  # bits of the source address below a PGN
+_PGN_LOW: Final = 8  # the PGN is shifted past the 8-bit source address
 
 
 def with_bits(database: Database, fields: Iterable[BitField]) -> Database:
-    """The database with the bits that tags name by themselves, as further signals of their messages.
+    """Return the database with the tags' bit fields added as signals of their messages.
 
-    Messages that it does not have are added: they are `is_partial`.
+    Messages that the database lacks are added with `is_partial` set.
     """
     added: dict[int, list[BitField]] = {}
     for field in dict.fromkeys(fields):
@@ -30,29 +30,34 @@ def with_bits(database: Database, fields: Iterable[BitField]) -> Database:
         return database
     messages = []
     for message in database.messages:
-        further = added.pop(message.identifier, None)
-        messages.append(message if further is None else _extended(message, further))
-    for identifier, own in added.items():
-        name = str(own[0]).partition(":" + own[0].signal.name)[0]
-        partial = Message(name=name, identifier=identifier, length=0, is_j1939=own[0].is_pgn, is_partial=True)
-        messages.append(_extended(partial, own))
+        extra = added.pop(message.identifier, None)
+        messages.append(message if extra is None else _extended(message, extra))
+    for identifier, message_fields in added.items():
+        name = str(message_fields[0]).partition(":" + message_fields[0].signal.name)[0]
+        partial = Message(
+            name=name, identifier=identifier, length=0, is_j1939=message_fields[0].is_pgn, is_partial=True
+        )
+        messages.append(_extended(partial, message_fields))
     return Database(messages, database.problems)
 
 
-def find_signal(database: Database, place: SignalAddress) -> tuple[Message, Signal] | tuple[str, str]:
-    """Message and signal, or (found, expected) for the tag. `database` knows the bits: see `with_bits`."""
-    if isinstance(place, BitField):
-        message = _message_of(database, place)
-        assert message is not None  # `with_bits` had it
-        return message, message.by_name[place.signal.name]
-    message = message_named(database, place.message)
+def find_signal(database: Database, address: SignalAddress) -> tuple[Message, Signal] | tuple[str, str]:
+    """Return (message, signal) for an address, or (found, expected) if it does not resolve.
+
+    Bit fields must already have been added to `database` by `with_bits`.
+    """
+    if isinstance(address, BitField):
+        message = _message_of(database, address)
+        assert message is not None  # added by `with_bits`
+        return message, message.by_name[address.signal.name]
+    message = message_named(database, address.message)
     if message is None:
-        named = [one.name for one in database.messages if not one.is_partial]
-        return _missing(database, f"the message '{place.message}'", place.message, named)
-    signal = signal_named(message, place.signal)
+        named = [candidate.name for candidate in database.messages if not candidate.is_partial]
+        return _missing(database, f"the message '{address.message}'", address.message, named)
+    signal = signal_named(message, address.signal)
     if signal is None:
-        found = f"the signal '{place.signal}', which {message.name} does not have"
-        return _missing(database, found, str(place), message.by_name, place.signal)
+        found = f"the signal '{address.signal}', which is not in {message.name}"
+        return _missing(database, found, str(address), message.by_name, address.signal)
     return message, signal
 
 
@@ -64,28 +69,32 @@ def message_named(database: Database, name: str) -> Message | None:
 
 
 def signal_named(message: Message, name: str) -> Signal | None:
-    """Return the signal with this long or short name. The number of blanks between words does not matter."""
-    words = name.split()
+    """Return the signal with this long or short name, ignoring differences in whitespace."""
+    name_parts = name.split()
     return message.by_name.get(name) or next(
-        (signal for signal in message.signals if name == signal.short_name or words == signal.name.split()),
+        (
+            signal
+            for signal in message.signals
+            if name == signal.short_name or name_parts == signal.name.split()
+        ),
         None,
     )
 
 
-def named_signal(database: Database, place: NamedSignal) -> Signal | None:
-    """Return the signal of an address, if the database has it."""
-    message = message_named(database, place.message)
-    return None if message is None else signal_named(message, place.signal)
+def named_signal(database: Database, address: NamedSignal) -> Signal | None:
+    """Return the signal at an address, or None if it is not in the database."""
+    message = message_named(database, address.message)
+    return None if message is None else signal_named(message, address.signal)
 
 
 def unfit(signal: Signal, kind: ValueType) -> tuple[str, str] | None:
-    """(found, expected) if a tag of this type cannot show the signal."""
-    is_whole = signal.type is ValueType.INT
-    is_octets = signal.length % 8 == 0 and is_whole
+    """Return (found, expected) if a tag of this type cannot represent the signal, otherwise None."""
+    is_integer = signal.type is ValueType.INT
+    is_octets = signal.length % 8 == 0 and is_integer
     match kind:
-        case ValueType.INT if not is_whole:
-            return f"type: int for {signal.name}, which has fractions", "type: float"
-        case ValueType.BOOL if not is_whole:
+        case ValueType.INT if not is_integer:
+            return f"type: int for {signal.name}, which can have fractional values", "type: float"
+        case ValueType.BOOL if not is_integer:
             return f"type: bool for {signal.name}, which is a number", "type: float"
         case ValueType.STRING if not signal.labels and not is_octets:
             return f"type: string for {signal.name}, which has no value table", "type: float or int"
@@ -97,17 +106,19 @@ def unfit(signal: Signal, kind: ValueType) -> tuple[str, str] | None:
 
 
 def _missing(
-    database: Database, found: str, name: str, known: Iterable[str], word: str = ""
+    database: Database, found: str, name: str, choices: Iterable[str], short_name: str = ""
 ) -> tuple[str, str]:
-    """It may be in a file and faulty."""
-    fault = next((one for one in database.problems if one.about == name), None)
-    if fault is not None:
-        return f"{found}: it was left out", f"the database mended at {fault}"
-    names = {one.lower(): one for one in known}
+    """Return (found, expected) for an unknown name, pointing to the database error if it was skipped as
+    invalid.
+    """
+    problem = next((candidate for candidate in database.problems if candidate.about == name), None)
+    if problem is not None:
+        return f"{found}: it was skipped as invalid", f"a corrected database: {problem}"
+    names = {candidate.lower(): candidate for candidate in choices}
     if not names:
-        return found, "a database with it at the link"
-    meant = near(word or name, names)
-    hint = f" — did you mean '{names[meant]}'?" if meant and len(names) > 1 else ""
+        return found, "a database on the link that defines it"
+    closest = near(short_name or name, names)
+    hint = f" — did you mean '{names[closest]}'?" if closest and len(names) > 1 else ""
     return found, one_of(names.values()) + hint
 
 

@@ -1,4 +1,7 @@
-"""Which signals of a multiplexed message are in a frame: nested, several at once, in any order of bits."""
+"""Determines which signals of a multiplexed message are in a frame.
+
+Supports nested and parallel multiplexers in either byte order.
+"""
 
 from __future__ import annotations
 
@@ -10,26 +13,29 @@ import msgspec
 
 from drivers.can.database.model import Message, Signal
 
-_VALUES_INDEXED_MAX: Final = 64  # of one range; signals with wider ranges are checked for every page
-_KEYS_MAX: Final = 4096  # frames with other multiplexer values are worked out again
+_VALUES_INDEXED_MAX: Final = 64  # per range; signals with wider ranges are checked for every frame layout
+_KEYS_MAX: Final = 4096  # size limit of the cache of results by multiplexer values
 
 
 class PresentSignals(msgspec.Struct, frozen=True):
-    """Columns of the signals in the frame. `is_unknown`: the database lacks a value of a multiplexer."""
+    """The columns of the signals in a frame.
+
+    `is_unknown` is set if a multiplexer value is not in the database.
+    """
 
     columns: tuple[int, ...]
     is_unknown: bool
 
 
 def multiplexers_above(message: Message, signal: Signal) -> Iterator[Signal]:
-    """Those that decide whether it is there, the nearest first."""
+    """Yield the multiplexers that select a signal, innermost first."""
     while signal.selection is not None:
         signal = message.by_name[signal.selection.multiplexer]
         yield signal
 
 
 def raw_number(signal: Signal, data: bytes) -> int:
-    """The raw value of a signal that is no float. `data` has to be long enough."""
+    """Return the raw value of an integer signal. `data` must be long enough."""
     if signal.is_big_endian:
         raw = int.from_bytes(data, "big") >> 8 * len(data) - signal.first_bit - signal.length
     else:
@@ -39,7 +45,9 @@ def raw_number(signal: Signal, data: bytes) -> int:
 
 
 class _PageIndex:
-    """Narrows signals down by multiplexer value, so that a new page does not cost a pass over all pages."""
+    """An index of signals by multiplexer value, so that a new value does not require a scan
+    of all signals.
+    """
 
     def __init__(self, signals: Sequence[Signal]) -> None:
         self._unindexed: Final[list[int]] = []
@@ -47,65 +55,74 @@ class _PageIndex:
         for column, signal in enumerate(signals):
             selection = signal.selection
             if selection is None or any(
-                one.stop - one.start > _VALUES_INDEXED_MAX for one in selection.ranges
+                span.stop - span.start > _VALUES_INDEXED_MAX for span in selection.ranges
             ):
                 self._unindexed.append(column)
                 continue
             pages = self._by_value.setdefault(selection.multiplexer, {})
-            for value in {value for one in selection.ranges for value in one}:
+            for value in {value for span in selection.ranges for value in span}:
                 pages.setdefault(value, []).append(column)
 
     def candidates(self, multiplexers: Iterable[Signal], data: bytes) -> list[int]:
-        """Return the positions of the signals that these multiplexers may select in this frame, in order."""
-        found = set(self._unindexed)
+        """Return the sorted indexes of the signals that these multiplexers may select in this frame."""
+        indexes = set(self._unindexed)
         for multiplexer in multiplexers:
             pages = self._by_value.get(multiplexer.name, {})
             if multiplexer.end > len(data):
-                found.update(*pages.values())
+                indexes.update(*pages.values())
             else:
-                found.update(pages.get(raw_number(multiplexer, data), ()))
-        return sorted(found)
+                indexes.update(pages.get(raw_number(multiplexer, data), ()))
+        return sorted(indexes)
 
 
 class Multiplexing:
-    """Of some signals of a message."""
+    """Finds which of a given list of signals are present in each frame of a message, and
+    caches the results.
+    """
 
     def __init__(self, message: Message, signals: Sequence[Signal]) -> None:
         self._message: Final = message
         self._signals: Final = tuple(signals)
-        names = dict.fromkeys(one.name for signal in signals for one in multiplexers_above(message, signal))
+        names = dict.fromkeys(
+            multiplexer.name for signal in signals for multiplexer in multiplexers_above(message, signal)
+        )
         self._multiplexers: Final = tuple(message.by_name[name] for name in names)
-        self._size: Final = max([one.end for one in self._multiplexers], default=0)
+        self._size: Final = max([multiplexer.end for multiplexer in self._multiplexers], default=0)
         self._wanted: Final = _PageIndex(self._signals)
         self._found: dict[object, PresentSignals] = {}
 
     def present(self, data: bytes) -> PresentSignals:
-        """What is in this frame. Signals whose multiplexer it is too short for count as there."""
+        """Return the signals in this frame.
+
+        A signal counts as present if the frame is too short for its multiplexer.
+        """
         key = self.key(data)
-        found = self._found.get(key)
-        if found is None:
+        result = self._found.get(key)
+        if result is None:
             if len(self._found) >= _KEYS_MAX:
                 self._found.clear()
-            found = self._found[key] = self._work_out(data)
-        return found
+            result = self._found[key] = self._work_out(data)
+        return result
 
     def key(self, data: bytes) -> object:
-        """Equal for frames that have the same signals."""
+        """Return a cache key. Frames with equal keys contain the same signals."""
         if len(data) < self._size:
             return data
         if len(self._multiplexers) == 1:
             return raw_number(self._multiplexers[0], data)
-        return tuple([raw_number(one, data) for one in self._multiplexers])
+        return tuple([raw_number(multiplexer, data) for multiplexer in self._multiplexers])
 
     def _work_out(self, data: bytes) -> PresentSignals:
         candidates = self._wanted.candidates(self._multiplexers, data)
         columns = [column for column in candidates if self._is_present(self._signals[column], data)]
-        return PresentSignals(tuple(columns), any(self._is_unknown(one, data) for one in self._multiplexers))
+        return PresentSignals(
+            tuple(columns), any(self._is_unknown(multiplexer, data) for multiplexer in self._multiplexers)
+        )
 
     def _is_present(self, signal: Signal, data: bytes) -> bool:
         below = signal
         for multiplexer in multiplexers_above(self._message, signal):
-            assert below.selection is not None  # else there is no multiplexer above it
+            assert below.selection is not None  # a signal with a multiplexer has a selection
             if multiplexer.end <= len(data) and raw_number(multiplexer, data) not in below.selection:
                 return False
             below = multiplexer
@@ -123,7 +140,7 @@ class Multiplexing:
 
 
 def selects_any(signals: Iterable[Signal], multiplexer: Signal, value: int) -> bool:
-    """Whether any signal belongs to this value."""
+    """Return whether this multiplexer value selects any of the signals."""
     return any(
         signal.selection is not None
         and signal.selection.multiplexer == multiplexer.name

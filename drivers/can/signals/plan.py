@@ -1,4 +1,4 @@
-"""Which messages the tags of a link need, found in its databases; what is wrong with them."""
+"""Resolves a link's tags against its databases, groups them by message and reports invalid tags."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ class ProtectionPlan(msgspec.Struct, frozen=True):
     checksum: Signal | None
 
     def make(self, message: Message) -> Protection:
-        """Each direction has its own."""
+        """Create a `Protection`. Sending and receiving each need their own instance."""
         return Protection(message, self.keys, self.counter, self.checksum)
 
 
 class MessagePlan(msgspec.Struct, frozen=True, kw_only=True):
-    """One message with the tags of one device."""
+    """A message and the tags that one device has in it."""
 
     device: str
     message: Message
@@ -51,16 +51,16 @@ class MessagePlan(msgspec.Struct, frozen=True, kw_only=True):
     timing: Timing
     protection: ProtectionPlan | None = None
     is_fast_packet: bool = False
-    priority: int | None = None  # J1939, of commands
-    destination: int | None = None  # J1939: only frames to this address count
-    other_destinations: frozenset[int] = frozenset()  # J1939: frames to these are other messages
+    priority: int | None = None  # J1939: priority for sending commands
+    destination: int | None = None  # J1939: accept only frames to this address
+    other_destinations: frozenset[int] = frozenset()  # J1939: destinations of other messages
 
 
 def place_of(tag: TagSpec) -> NamedSignal | BitField:
-    """Where a tag of plain messages has its signal."""
-    place = _model(tag).at.place
-    assert isinstance(place, NamedSignal | BitField)  # others belong to other protocols
-    return place
+    """Return the signal address of a raw CAN tag."""
+    address = _model(tag).at.place
+    assert isinstance(address, NamedSignal | BitField)  # other address types belong to other protocols
+    return address
 
 
 def plan_messages(
@@ -68,38 +68,41 @@ def plan_messages(
     database: Database,
     find: Callable[[TagSpec], NamedSignal | BitField] = place_of,
 ) -> tuple[list[MessagePlan], list[Problem]]:
-    """Tags that have no signal are left out and told. `find`: where a tag has its signal."""
+    """Return a plan for each message of each device, and a problem for each invalid tag, which is skipped.
+
+    `find` returns the signal address of a tag.
+    """
     plans: list[MessagePlan] = []
     problems: list[Problem] = []
-    places = [find(tag) for device in devices for tag, _ in _tags(device)]
-    database = with_bits(database, [one for one in places if isinstance(one, BitField)])
+    addresses = [find(tag) for device in devices for tag, _ in _tags(device)]
+    database = with_bits(database, [address for address in addresses if isinstance(address, BitField)])
     for device in devices:
-        found: dict[tuple[str, int | None], list[tuple[TagSpec, TagSignal]]] = {}
+        by_message: dict[tuple[str, int | None], list[tuple[TagSpec, TagSignal]]] = {}
         for tag, column in _tags(device):
             model = _model(tag)
-            place = find_signal(database, find(tag))
-            if isinstance(place[0], str):
-                problems.append(Problem((*tag.path, "at"), place[0], str(place[1])))
+            resolved = find_signal(database, find(tag))
+            if isinstance(resolved[0], str):
+                problems.append(Problem((*tag.path, "at"), resolved[0], str(resolved[1])))
                 continue
-            message, signal = place
-            assert isinstance(signal, Signal)  # as `find_signal` says
-            fault = unfit(signal, model.value_type())
-            if fault is not None:
-                problems.append(Problem((*tag.path, "type"), *fault))
+            message, signal = resolved
+            assert isinstance(signal, Signal)  # guaranteed by `find_signal`
+            mismatch = unfit(signal, model.value_type())
+            if mismatch is not None:
+                problems.append(Problem((*tag.path, "type"), *mismatch))
                 continue
             entry = tag, TagSignal(column, _as_configured(signal, message, model), model.value_type())
-            found.setdefault((message.name, model.destination), []).append(entry)
+            by_message.setdefault((message.name, model.destination), []).append(entry)
         protections = _protections(device.spec, database, problems)
         plans += [
             _message_plan(device.spec.name, database.by_name[name], entries, protections.get(name))
-            for (name, _), entries in found.items()
+            for (name, _), entries in by_message.items()
         ]
     return plans, problems
 
 
 def _as_configured(signal: Signal, message: Message, model: CanTag) -> Signal:
-    """Apply the keys of a tag that say which raw values are values."""
-    if message.is_j1939 and model.labels and not model.is_calculated:  # `enum` counts like a value table
+    """Return the signal with the tag's settings for invalid and reserved raw values applied."""
+    if message.is_j1939 and model.labels and not model.is_calculated:  # treat `enum` as a value table
         named = {round((value - signal.offset) / signal.scale): text for value, text in model.labels.items()}
         signal = replace(signal, labels=tuple((named | dict(signal.labels)).items()))
     return replace(signal, invalid=(*signal.invalid, *model.invalid), has_reserved=model.has_reserved)
@@ -122,27 +125,27 @@ def _message_plan(
     protection: ProtectionPlan | None,
 ) -> MessagePlan:
     writable = {}
-    own = {None, *(tag.name for tag, _ in entries)}
-    for tag, found in entries:
+    same_message_tags = {None, *(tag.name for tag, _ in entries)}
+    for tag, tag_signal in entries:
         write = _model(tag).write
         if write is not None:
             repetition = None if write.every_ns is None else Repetition(write.every_ns, write.for_ns)
-            # What the gateway has sent itself is no answer of the device.
-            is_shown = write.verify == "none" or write.answer not in own
-            writable[tag.name] = WritableSignal(found.signal, repetition, is_shown)
+            # The gateway's own frame must not count as the device's readback.
+            shows_sent_value = write.verify == "none" or write.answer not in same_message_tags
+            writable[tag.name] = WritableSignal(tag_signal.signal, repetition, shows_sent_value)
     models = [_model(tag) for tag, _ in entries]
-    stated = [model.fast_packet for model in models if model.fast_packet is not None]
+    configured = [model.fast_packet for model in models if model.fast_packet is not None]
     return MessagePlan(
         device=device,
         message=message,
-        tags=tuple(found for _, found in entries),
-        signals={tag.name: found.signal for tag, found in entries},
+        tags=tuple(tag_signal for _, tag_signal in entries),
+        signals={tag.name: tag_signal.signal for tag, tag_signal in entries},
         writable=writable,
         timing=_timing(message, models),
         protection=protection
         if protection is not None and (protection.counter or protection.checksum)
         else None,
-        is_fast_packet=any(stated) if stated else uses_fast_packets(message),
+        is_fast_packet=any(configured) if configured else uses_fast_packets(message),
         priority=None if protection is None else protection.keys.priority,
         destination=models[0].destination,
     )
@@ -162,9 +165,9 @@ def _timing(message: Message, models: Sequence[CanTag]) -> Timing:
 def _protections(
     device: DeviceSpec, database: Database, problems: list[Problem]
 ) -> dict[str, ProtectionPlan]:
-    """By the name of the message."""
+    """Return the device's protection plans by message name, and append errors to `problems`."""
     assert isinstance(device.model, CanDevice)
-    found = {}
+    plans = {}
     for name, keys in device.model.messages.items():
         path = (*device.path, "messages", name)
         message = _message_of_key(database, name)
@@ -180,19 +183,19 @@ def _protections(
                 problems.append(Problem((*path, key), f"the signal '{text}'", expected))
             signals[key] = signal
         checksum = signals["checksum"]
-        fault = None if checksum is None else _checksum_fault(checksum, keys)
-        if checksum is not None and fault:
+        error = None if checksum is None else _checksum_fault(checksum, keys)
+        if checksum is not None and error:
             text = f"{keys.checksum} of {checksum.length} bits from bit {checksum.start}"
-            problems.append(Problem((*path, "checksum"), text, fault))
+            problems.append(Problem((*path, "checksum"), text, error))
             continue
         if keys.priority is not None and not message.is_j1939:
             problems.append(Problem((*path, "priority"), f"a priority for {message}", "a J1939 message"))
-        found[message.name] = ProtectionPlan(keys, signals["counter"], checksum)
-    return found
+        plans[message.name] = ProtectionPlan(keys, signals["counter"], checksum)
+    return plans
 
 
 def _message_of_key(database: Database, key: str) -> Message | None:
-    """Return the message that a key of `messages` names: by its name, its identifier or its PGN."""
+    """Return the message for a key of `messages`, which is a name, an identifier or a PGN."""
     if match := _PGN.fullmatch(key.strip()):
         return database.by_pgn.get(int(match[1], 16) if match[1] else int(match[2]))
     identifier = parse_identifier(key)
@@ -202,10 +205,10 @@ def _message_of_key(database: Database, key: str) -> Message | None:
 
 
 def _checksum_fault(checksum: Signal, keys: MessageKeys) -> str:
-    """Return what the profile expects instead of this signal; empty if it fits."""
+    """Return what the profile expects if the checksum signal does not fit it, otherwise an empty string."""
     if keys.profile in NIBBLE_PROFILES:
         return "" if checksum.length == _NIBBLE else f"4 bits with profile: {keys.profile}"
     if checksum.length == _OCTET and checksum.start & 7 in {0, 7}:
         return ""
     hint = f", or profile: {' or '.join(NIBBLE_PROFILES)}" if checksum.length == _NIBBLE else ""
-    return f"one whole byte{hint}"
+    return f"one complete byte{hint}"

@@ -1,4 +1,4 @@
-"""Counters and checksums by which a receiver knows that a frame is whole and new. Checked, and made."""
+"""Verifies and generates the rolling counters and checksums that show that a frame is intact and new."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _TSC1: Final = "j1939-tsc1"
 NIBBLE_PROFILES: Final = ("j1939", _TSC1)
 """Profiles whose checksum has 4 bits."""
 _TSC1_COUNTER_MAX: Final = 7
-_SLACK: Final = 2  # some counters never have their highest values
+_SLACK: Final = 2  # some counters wrap before reaching their maximum
 
 
 def _table(polynomial: int) -> bytes:
@@ -35,7 +35,7 @@ _H2F: Final = _table(0x2F)
 
 
 def crc8(data: bytes, table: bytes = _J1850, *, start: int = 0xFF, final: int = 0xFF) -> int:
-    """CRC-8 of SAE J1850 by default: polynomial 0x1D, start and final XOR 0xFF."""
+    """Compute a CRC-8. The default is SAE J1850: polynomial 0x1D, initial value and final XOR 0xFF."""
     crc = start
     for octet in data:
         crc = table[crc ^ octet]
@@ -43,17 +43,19 @@ def crc8(data: bytes, table: bytes = _J1850, *, start: int = 0xFF, final: int = 
 
 
 class Protection:
-    """Of one message. `counter` and `checksum` are signals of it, the checksum within one byte."""
+    """The counter and checksum state of one message. The checksum signal must lie within one byte."""
 
     def __init__(
         self, message: Message, keys: MessageKeys, counter: Signal | None, checksum: Signal | None
     ) -> None:
-        self.signals: Final = tuple(one.name for one in (counter, checksum) if one is not None)
+        self.signals: Final = tuple(signal.name for signal in (counter, checksum) if signal is not None)
         self._message: Final = message
         self._counter: Final = counter
         self._nibble: Final = checksum if keys.profile in NIBBLE_PROFILES else None
         self._place: Final = -1 if checksum is None else checksum.end - 1
-        self._size: Final = max([one.end for one in (counter, checksum) if one is not None], default=0)
+        self._size: Final = max(
+            [signal.end for signal in (counter, checksum) if signal is not None], default=0
+        )
         self._profile: Final = keys.profile
         self._data_id: Final = keys.data_id
         self._mode: Final = keys.data_id_mode
@@ -63,9 +65,10 @@ class Protection:
         self._sent: int | None = None
 
     def fault_of(self, data: bytes, identifier: int = 0) -> Fault:
-        """Why the frame is to be dropped; empty if it is not. Called once for each frame, in order.
+        """Return why the frame must be dropped, or "" if it is valid. Call once for each frame, in order.
 
-        Its counter has to be the next one. After a gap that is the first frame's, so one more is lost.
+        The counter must follow that of the previous frame. After a gap, the first frame is therefore dropped
+        too and only resynchronises the counter.
         """
         if len(data) < self._size:
             return "length"
@@ -76,17 +79,20 @@ class Protection:
             return "checksum"
         if self._counter is None:
             return ""
-        last, found = self._last, raw_number(self._counter, data)
-        self._last = found
-        is_next = last is None or found == last + 1 or (found == 0 and last >= self._most_sent - _SLACK)
-        return "" if is_next and found <= self._most else "counter"
+        last, counter = self._last, raw_number(self._counter, data)
+        self._last = counter
+        is_next = last is None or counter == last + 1 or (counter == 0 and last >= self._most_sent - _SLACK)
+        return "" if is_next and counter <= self._most else "counter"
 
     def restart(self) -> None:
-        """The sender was away: any counter is right."""
+        """Accept any counter value in the next frame. Called after reception was interrupted."""
         self._last = None
 
     def seal(self, data: bytes, identifier: int = 0) -> bytes:
-        """Return the frame with the next counter and its checksum. J1939 sums the identifier, too."""
+        """Return the data with the next counter value and its checksum.
+
+        J1939 checksums include the identifier.
+        """
         frame = bytearray(data)
         if self._counter is not None:
             before = raw_number(self._counter, data) if self._sent is None else self._sent
@@ -99,7 +105,10 @@ class Protection:
         return bytes(frame)
 
     def _sum(self, checksum: Signal, data: bytes, identifier: int) -> int:
-        """SAE J1939-71: fold the sum of the data, the counter and the identifier. SPN 4207 has three bits."""
+        """Compute the SAE J1939-71 checksum over the data, counter and identifier.
+
+        For TSC1 (SPN 4207) it has three bits.
+        """
         rest = bytearray(data)
         put_raw(checksum, 0, rest)
         total = sum(rest) + sum((identifier & EXTENDED_MASK).to_bytes(4, "little"))
@@ -111,16 +120,16 @@ class Protection:
         rest = data[: self._place] + data[self._place + 1 :]
         data_id = self._data_id
         if self._profile == _E2E_1:
-            assert isinstance(data_id, int)  # the model sees to it
+            assert isinstance(data_id, int)  # validated by `MessageKeys`
             return crc8(self._identity(data_id, data) + rest, start=0, final=0)
         if self._profile == _E2E_2:
-            assert isinstance(data_id, tuple)  # as above
-            assert self._counter is not None  # as above
+            assert isinstance(data_id, tuple)  # validated by `MessageKeys`
+            assert self._counter is not None  # validated by `MessageKeys`
             return crc8(rest + bytes((data_id[raw_number(self._counter, data) & 15],)), _H2F)
         return crc8(rest + _octets(data_id))
 
     def _identity(self, data_id: int, data: bytes) -> bytes:
-        """AUTOSAR E2E profile 1: what the data ID adds to the checksum."""
+        """Return the data ID bytes that AUTOSAR E2E profile 1 includes in the checksum."""
         low, high = data_id & 0xFF, data_id >> 8
         match self._mode:
             case "both":
@@ -129,7 +138,7 @@ class Protection:
                 return bytes((low,))
             case "nibble":
                 return bytes((low, 0))
-        assert self._counter is not None  # the model sees to it
+        assert self._counter is not None  # validated by `MessageKeys`
         return bytes((high if raw_number(self._counter, data) & 1 else low,))
 
 

@@ -1,4 +1,4 @@
-"""Plain CAN messages, known by their identifier: signals of databases, and bits that tags name themselves."""
+"""The protocol for raw CAN messages, addressed by identifier, with database signals or bit fields as tags."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import LinkError, Problem
 from gateway.core.point import Value
 
-BYTES_MAX: Final = 8  # in a frame without CAN FD
+BYTES_MAX: Final = 8  # of a classic CAN frame
 _DROPPED: Final = {
     "checksum": "frames with a wrong checksum",
     "counter": "frames with a wrong counter",
@@ -34,23 +34,23 @@ _UNKNOWN_MULTIPLEXER: Final = "frames with an unknown multiplexer value"
 
 
 class SignalsLink(msgspec.Struct, frozen=True):
-    """As `CompiledProtocol`."""
+    """The `CompiledProtocol` implementation for raw CAN messages."""
 
     messages: tuple[MessagePlan, ...]
     problems: tuple[Problem, ...]
 
     def filters(self) -> Sequence[tuple[int, int]]:
-        """As `CompiledProtocol.filters`."""
-        identifiers = dict.fromkeys(one.message.identifier for one in self.messages)
-        return [(one, _mask(one)) for one in identifiers]
+        """Return an (identifier, mask) filter for each message."""
+        identifiers = dict.fromkeys(plan.message.identifier for plan in self.messages)
+        return [(identifier, _mask(identifier)) for identifier in identifiers]
 
     def make(self, host: ProtocolHost) -> SignalsProtocol:
-        """As `CompiledProtocol.make`."""
+        """Create the `SignalsProtocol` that runs this configuration."""
         return SignalsProtocol(self.messages, host)
 
 
 def compile_protocol(link: LinkSpec, devices: Sequence[ProtocolDevice], database: Database) -> SignalsLink:
-    """See `drivers.can.protocol`."""
+    """Compile the raw CAN devices of a link. See `drivers.can.protocol`."""
     messages, problems = plan_messages(devices, database)
     assert isinstance(link.model, CanLink)
     if not link.model.fd:
@@ -59,13 +59,13 @@ def compile_protocol(link: LinkSpec, devices: Sequence[ProtocolDevice], database
 
 
 def _beyond_frames(devices: Sequence[ProtocolDevice]) -> Iterator[Problem]:
-    """Tags whose bits no frame can have without CAN FD."""
+    """Yield a problem for each bit field that does not fit in a classic CAN frame."""
     for device in devices:
         for column in device.columns:
             tag = device.spec.tags[device.layout.points[column].tag]
-            place = place_of(tag)
-            if isinstance(place, BitField) and place.signal.end > BYTES_MAX:
-                found = f"bits in byte {place.signal.end - 1}, counted from 0"
+            address = place_of(tag)
+            if isinstance(address, BitField) and address.signal.end > BYTES_MAX:
+                found = f"bits in byte {address.signal.end - 1}, counting from 0"
                 yield Problem((*tag.path, "at"), found, f"bytes 0 to {BYTES_MAX - 1}, or `fd: true`")
 
 
@@ -74,14 +74,14 @@ def _mask(identifier: int) -> int:
 
 
 class SignalsProtocol:
-    """As `BusProtocol`."""
+    """The `BusProtocol` implementation for raw CAN messages."""
 
     def __init__(self, plans: Sequence[MessagePlan], host: ProtocolHost) -> None:
         self._host: Final = host
         self._missing: Final = MissingMessages(self._device_changed)
         self._readers: Final[dict[int, list[MessageReader]]] = {}
         self._receivers: Final[dict[int, list[Receive]]] = {}
-        self._framed: Final[set[int]] = set()  # identifiers whose frames are not messages by themselves
+        self._framed: Final[set[int]] = set()  # identifiers whose frames are reassembled or filtered first
         self._renewed_ns = NEVER_NS
         self._shown: Final[dict[tuple[str, str], tuple[MessageReader, Signal]]] = {}
         self._senders: Final[list[MessageSender]] = []
@@ -124,36 +124,36 @@ class SignalsProtocol:
         self._host.state(device, reason)
 
     def receiver(self, identifier: int) -> Receive | None:
-        """As `BusProtocol.receiver`."""
+        """Return the callback for frames with this identifier, or None to ignore them."""
         return one_receiver(self._receivers.get(identifier, ()))
 
     def needs_each(self, identifier: int) -> bool:
-        """As `BusProtocol.needs_each`."""
+        """Return whether every frame with this identifier is needed, not only the latest."""
         readers = self._readers.get(identifier, ())
         return identifier in self._framed or any(reader.needs_each for reader in readers)
 
     def opened(self, now_ns: int) -> None:
-        """As `BusProtocol.opened`."""
+        """Start monitoring messages after the bus has opened."""
         self._missing.opened(now_ns)
         self._renewed_ns = now_ns + RENEWED_NS
 
     def lost(self) -> None:
-        """As `BusProtocol.lost`."""
+        """Reset the readers and stop monitoring after the bus was lost."""
         self._missing.lost()
         for readers in self._readers.values():
             for reader in readers:
                 reader.forget()
 
-    # Time
+    # Deadlines
 
     def deadline_ns(self) -> int | None:
-        """As `BusProtocol.deadline_ns`."""
+        """Return the earliest time at which `on_deadline` must be called."""
         missing_ns = self._missing.deadline_ns()
-        next_ns = min([self._renewed_ns, *(one.next_ns for one in self._senders)])
+        next_ns = min([self._renewed_ns, *(sender.next_ns for sender in self._senders)])
         return next_ns if missing_ns is None else min(next_ns, missing_ns)
 
     def on_deadline(self, now_ns: int) -> None:
-        """As `BusProtocol.on_deadline`."""
+        """Check for missing messages and resend the cyclic frames that are due."""
         if self._renewed_ns <= now_ns:
             self._renewed_ns = now_ns + RENEWED_NS
             for readers in self._readers.values():
@@ -171,7 +171,7 @@ class SignalsProtocol:
     # Commands
 
     def objection(self, device: str, tag: str, value: Value) -> str:
-        """As `BusProtocol.objection`."""
+        """Return why the value cannot be written to the tag, or an empty string if it can."""
         sender, writable = self._writable[device, tag]
         try:
             encode(sender.message, writable.signal, value)
@@ -180,7 +180,7 @@ class SignalsProtocol:
         return ""
 
     async def write(self, command: Command) -> CommandResult | None:
-        """As `BusProtocol.write`."""
+        """Execute a write command. Return None on success, otherwise the failure."""
         clock = self._host.clock
         sender, writable = self._writable[command.device, command.tag]
         async with sender.turn:
@@ -205,7 +205,7 @@ class SignalsProtocol:
         return None
 
     def last_message(self, device: str, tag: str) -> bytes | None:
-        """As `KeepsRawData.last_message`."""
+        """Return the data of the last frame that contained the tag's signal, or None."""
         reader, signal = self._shown[device, tag]
         frames = [frame for frame in reader.last_frames() if is_present(reader.message, signal, frame[1])]
         return max(frames, key=lambda frame: frame[2])[1] if frames else None
@@ -213,11 +213,13 @@ class SignalsProtocol:
     # Status
 
     def levels(self) -> tuple[Level, ...]:
-        """As `BusProtocol.levels`."""
+        """Return no queue depths: this protocol has no queues."""
         return ()
 
     def counters(self) -> dict[str, int]:
-        """As `BusProtocol.counters`."""
+        """Return the counts of dropped frames and of unknown multiplexer values."""
         readers = [reader for same in self._readers.values() for reader in same]
-        counts = {text: sum(one.dropped[fault] for one in readers) for fault, text in _DROPPED.items()}
-        return counts | {_UNKNOWN_MULTIPLEXER: sum(one.unknown_multiplexers for one in readers)}
+        counts = {
+            text: sum(reader.dropped[reason] for reader in readers) for reason, text in _DROPPED.items()
+        }
+        return counts | {_UNKNOWN_MULTIPLEXER: sum(reader.unknown_multiplexers for reader in readers)}

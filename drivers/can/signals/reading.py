@@ -1,7 +1,7 @@
-"""Frames of one message to the values of one device's tags.
+"""Decodes the frames of one message into the tag values of one device.
 
-Most frames on a bus repeat the last one. They cost a comparison: the readings learn only a few times a second
-that their values still hold.
+Most frames on a bus repeat the previous one and cost only a comparison. The readings are refreshed with
+unchanged values just a few times per second.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from gateway.core.point import ValueType
 from gateway.core.quality import STALE, UNCERTAIN
 
 RENEWED_NS: Final = TICK_NS
-"""How often `renew` has to be called, right before `MissingMessages.on_deadline`."""
-PARTS_MAX: Final = 1024  # combinations of multiplexer values of which the last frame is kept
+"""The interval at which `renew` must be called, immediately before `MissingMessages.on_deadline`."""
+PARTS_MAX: Final = 1024  # maximum number of multiplexer combinations whose last frame is kept
 
 
 class TagSignal(msgspec.Struct, frozen=True):
-    """A signal and the column of the tag that shows it."""
+    """A signal and the column of its tag."""
 
     column: int
     signal: Signal
@@ -38,7 +38,9 @@ class TagSignal(msgspec.Struct, frozen=True):
 
 
 class _Part:
-    """What frames with certain multiplexer values have; of other messages everything."""
+    """The decoding state for one combination of multiplexer values, or for all of a
+    non-multiplexed message.
+    """
 
     __slots__ = ("columns", "decode", "frame", "is_unknown", "last", "watched")
 
@@ -54,12 +56,12 @@ class _Part:
         self.decode: Final = decode
         self.watched: Final = watched
         self.is_unknown: Final = is_unknown
-        self.last: bytes | None = None  # a frame with the same data says nothing new
-        self.frame: Frame | None = None  # the last one that was decoded
+        self.last: bytes | None = None  # a frame with the same data is skipped
+        self.frame: Frame | None = None  # the last decoded frame
 
 
 class MessageReader:
-    """One message, for the tags of one device. `receive` takes its frames."""
+    """Decodes one message for the tags of one device. Pass its frames to `receive`."""
 
     def __init__(
         self,
@@ -72,10 +74,10 @@ class MessageReader:
         timing: Timing | None = None,
         protection: Protection | None = None,
     ) -> None:
-        """`timing`: when the message is expected. By default its cycle is learned."""
+        """`timing` specifies when the message is expected. By default its cycle time is learned."""
         timing = timing or Timing()
         self.message: Final = message
-        self.unknown_multiplexers = 0  # frames with a value that the database lacks
+        self.unknown_multiplexers = 0  # frames whose multiplexer value is not in the database
         self.dropped: Final = {"checksum": 0, "counter": 0, "length": 0}
         self._tags: Final = tuple(tags)
         self._readings: Final = readings
@@ -83,15 +85,18 @@ class MessageReader:
         self._watched: Final[dict[Selection | None, WatchedMessage]] = {}
         for selection in dict.fromkeys(tag.signal.selection for tag in tags):
             columns = [tag.column for tag in tags if tag.signal.selection == selection]
-            own = timing
+            page_timing = timing
             if selection is not None and timing.cycle_ns:
-                turns = max(_frames_between(message, selection), ASSUMED_PAGES)
-                own = msgspec.structs.replace(timing, cycle_ns=timing.cycle_ns * turns, is_page=True)
-            self._watched[selection] = missing.watch(device, readings, columns, own)
+                frames_per_cycle = max(_frames_between(message, selection), ASSUMED_PAGES)
+                page_timing = msgspec.structs.replace(
+                    timing, cycle_ns=timing.cycle_ns * frames_per_cycle, is_page=True
+                )
+            self._watched[selection] = missing.watch(device, readings, columns, page_timing)
         self._any_page: Final = self._watch_any_page(device, missing, timing)
-        self._sent: Final[dict[str, tuple[list[int], Decoder]]] = {}  # by signal
+        # decoders for sent frames, by signal name
+        self._sent: Final[dict[str, tuple[list[int], Decoder]]] = {}
         self._parts: Final[dict[object, _Part]] = {}
-        self._decoders: Final[dict[tuple[int, ...], Decoder]] = {}  # by the places of the tags
+        self._decoders: Final[dict[tuple[int, ...], Decoder]] = {}  # by tuple of tag indexes
         self._multiplexing: Final = Multiplexing(message, [tag.signal for tag in tags])
         self._shared: Final = _shared_bits(message, [tag.signal for tag in tags])
         self._shared_last = -1
@@ -100,23 +105,28 @@ class MessageReader:
             if any(tag.signal.selection for tag in tags)
             else self._make(tuple(range(len(tags))), is_unknown=False)
         )
-        self.needs_each: Final = self._whole is None or protection is not None  # the newest frame is not all
-        self._forget_plain: Callable[[], None] = _nothing  # of `_plain_receiver`
+        # the latest frame is not enough
+        self.needs_each: Final = self._whole is None or protection is not None
+        self._forget_plain: Callable[[], None] = _nothing  # resets the cache of `_plain_receiver`
         self.receive: Final[Receive] = self._receive if self.needs_each else self._plain_receiver()
 
     def _watch_any_page(self, device: str, missing: MissingMessages, timing: Timing) -> list[WatchedMessage]:
-        """Watch a multiplexed message as a whole, so that rare pages go stale as soon as all frames stop."""
+        """Monitor a multiplexed message as a whole, so that rare pages go stale as soon as
+        all frames stop.
+        """
         pages = {selection: page for selection, page in self._watched.items() if selection is not None}
         if not pages or not timing.cycle_ns:
             return []
-        turns = min(_frames_between(self.message, selection) for selection in pages)
-        timing = msgspec.structs.replace(timing, cycle_ns=timing.cycle_ns * turns)
+        frames_per_cycle = min(_frames_between(self.message, selection) for selection in pages)
+        timing = msgspec.structs.replace(timing, cycle_ns=timing.cycle_ns * frames_per_cycle)
         watched = missing.watch(device, self._readings, (), timing)
         watched.pages = tuple(pages.values())
         return [watched]
 
     def renew(self) -> None:
-        """A frame with the same data counts again. Called often enough for what watches the message."""
+        """Process the next frame even if its data is unchanged, so that the message is not
+        reported missing.
+        """
         self._forget_plain()
         for part in self._parts.values():
             part.last = None
@@ -124,7 +134,7 @@ class MessageReader:
             self._whole.last = None
 
     def forget(self) -> None:
-        """The bus was down: nothing that was seen before counts."""
+        """Discard all cached frames and the counter state after the bus was down."""
         self.renew()
         self._parts.clear()
         if self._whole is not None:
@@ -133,7 +143,10 @@ class MessageReader:
             self._protection.restart()
 
     def show(self, frame: Frame, signals: Collection[str]) -> None:
-        """Show these signals of a frame that the gateway has sent. Its other signals were not received."""
+        """Publish these signals from a frame that the gateway has sent.
+
+        Its other signals are not published.
+        """
         for name in signals:
             if name not in self._sent:
                 tags = [tag for tag in self._tags if tag.signal.name == name]
@@ -146,7 +159,7 @@ class MessageReader:
             self._readings.take(columns, *decode(frame[1]), frame[2])
 
     def outdate(self, signal: str) -> None:
-        """Mark a signal stale that the gateway no longer sends, unless the device has sent it since."""
+        """Mark a signal as stale when the gateway stops sending it, unless the device has sent it since."""
         watched = self._watched[self.message.by_name[signal].selection]
         columns = [tag.column for tag in self._tags if tag.signal.name == signal]
         self._readings.mark([column for column in columns if watched.shows_sent(column)], UNCERTAIN | STALE)
@@ -157,47 +170,47 @@ class MessageReader:
             watched.suspend()
 
     def is_overdue(self, signal: Signal) -> bool:
-        """Return whether the frames with this signal have stopped, so that the last one is out of date."""
+        """Return whether the frames with this signal have stopped, so that the last frame is out of date."""
         watched = self._watched.get(signal.selection)
         watches = self._watched.values() if watched is None else [watched]
-        return all(each.is_overdue for each in watches) or any(each.is_overdue for each in self._any_page)
+        return all(watch.is_overdue for watch in watches) or any(watch.is_overdue for watch in self._any_page)
 
     def last_frames(self) -> list[Frame]:
-        """The last frame with each combination of multiplexer values."""
+        """Return the last frame for each combination of multiplexer values."""
         parts = [self._whole] if self._whole is not None else self._parts.values()
         return [part.frame for part in parts if part.frame is not None]
 
     def _plain_receiver(self) -> Receive:
-        """Most messages have neither multiplexers nor checksums: theirs is as quick as it can be."""
+        """Return the fast-path callback for the common case: a message without multiplexers or protection."""
         part = self._whole
-        assert part is not None  # a multiplexed message has parts
-        decode, columns, take = part.decode, part.columns, self._readings.take
+        assert part is not None  # None only for multiplexed messages
+        decode, columns, publish = part.decode, part.columns, self._readings.take
         (watched,) = part.watched
         last: bytes | None = None
 
         def receive(frame: Frame) -> None:
             nonlocal last
-            if frame[1] == last:  # before anything else: most frames end here
+            if frame[1] == last:  # checked first because most frames are repeats
                 return
             _, last, time_ns = frame
             part.frame = frame
             watched.data = last
             values, quality = decode(last)
-            take(columns, values, quality, time_ns)
+            publish(columns, values, quality, time_ns)
 
-        def forget() -> None:
+        def reset() -> None:
             nonlocal last
             last = None
 
-        self._forget_plain = forget
+        self._forget_plain = reset
         return receive
 
     def _receive(self, frame: Frame) -> None:
         data = frame[1]
         if self._protection is not None:
-            fault = self._protection.fault_of(data, frame[0])
-            if fault:
-                self.dropped[fault] += 1
+            reason = self._protection.fault_of(data, frame[0])
+            if reason:
+                self.dropped[reason] += 1
                 return
         part = self._whole or self._part_of(data)
         if data == part.last:
@@ -212,19 +225,19 @@ class MessageReader:
         key = self._multiplexing.key(data)
         part = self._parts.get(key)
         if part is None:
-            if len(self._parts) >= PARTS_MAX:  # somebody sends anything at all
+            if len(self._parts) >= PARTS_MAX:  # a sender is using arbitrary multiplexer values
                 self._parts.clear()
             present = self._multiplexing.present(data)
             part = self._parts[key] = self._make(present.columns, is_unknown=present.is_unknown)
         self.unknown_multiplexers += part.is_unknown
         shared = int.from_bytes(data, "little") & self._shared
-        if shared != self._shared_last:  # another part has these signals, too, and had other values
+        if shared != self._shared_last:  # signals shared with another part have changed
             self._shared_last, part.last = shared, None
         return part
 
     def _make(self, chosen: tuple[int, ...], *, is_unknown: bool) -> _Part:
-        tags = [self._tags[place] for place in chosen]
-        decode = self._decoders.get(chosen)  # many multiplexer values may have the same signals
+        tags = [self._tags[index] for index in chosen]
+        decode = self._decoders.get(chosen)  # many multiplexer values may select the same signals
         if decode is None:
             if len(self._decoders) >= PARTS_MAX:
                 self._decoders.clear()
@@ -235,17 +248,19 @@ class MessageReader:
 
 
 def _nothing() -> None:
-    """There is no plain receiver."""
+    """Do nothing. Placeholder for readers without a fast path."""
 
 
 def _frames_between(message: Message, selection: Selection | None) -> int:
-    """Return after how many frames a page recurs if the pages in the database take equal turns."""
-    turns = 1
+    """Return after how many frames a page recurs, assuming that the pages in the database are sent
+    round-robin.
+    """
+    frames_per_cycle = 1
     while selection is not None:
-        values = {one.selection for one in message.signals if _is_below(one, selection.multiplexer)}
-        turns *= max(len(values), 1)
+        values = {signal.selection for signal in message.signals if _is_below(signal, selection.multiplexer)}
+        frames_per_cycle *= max(len(values), 1)
         selection = message.by_name[selection.multiplexer].selection
-    return turns
+    return frames_per_cycle
 
 
 def _is_below(signal: Signal, multiplexer: str) -> bool:
@@ -253,8 +268,12 @@ def _is_below(signal: Signal, multiplexer: str) -> bool:
 
 
 def _shared_bits(message: Message, signals: Sequence[Signal]) -> int:
-    """Bits of signals that are there with more than one combination of multiplexer values."""
-    multiplexers = {one.name for signal in signals for one in multiplexers_above(message, signal)}
+    """Return the bit mask of the signals that are present with more than one combination of multiplexer
+    values.
+    """
+    multiplexers = {
+        multiplexer.name for signal in signals for multiplexer in multiplexers_above(message, signal)
+    }
     bits = 0
     for signal in signals:
         ranges = () if signal.selection is None else signal.selection.ranges

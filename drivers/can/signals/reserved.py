@@ -1,4 +1,4 @@
-"""Raw values that are no measurement: the sender says with them that it has none, or that it is faulty."""
+"""Reserved raw values, by which a sender signals "not available" or "error" instead of a measurement."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from gateway.core.point import ValueType
 from gateway.core.quality import BAD, DEVICE_FAILURE, INVALID, Quality
 
 NOT_AVAILABLE: Final = BAD | INVALID
-"""The sender says that it has no value."""
+"""The quality for a raw value that means the sender has no value."""
 SENDER_ERROR: Final = BAD | DEVICE_FAILURE
-"""The sender says that its sensor or the like is faulty."""
+"""The quality for a raw value that means the sender has a fault, such as a failed sensor."""
 
 Reserved: TypeAlias = tuple[tuple[range, Quality], ...]
 
-_BYTES: Final = (8, 16, 24, 32)  # lengths for which J1939-71 reserves by the highest byte
-_STATES: Final = (2, 4)  # lengths of J1939's states: the last but one is an error
+_BYTES: Final = (8, 16, 24, 32)  # lengths for which J1939-71 reserves ranges by the highest byte
+_STATES: Final = (2, 4)  # lengths of J1939 discrete states; the second-highest value means error
 _NO_SIGNAL: Final = re.compile(r"(?:.*[ _])?sna|signal[ _]not[ _]available", re.IGNORECASE | re.DOTALL)
 _NO_VALUE: Final = re.compile(
     r"(?:value[ _])?(?:not[ _]?available|n/?a|invalid|unknown|nicht[ _]verf(?:ü|ue)gbar|ung(?:ü|ue)ltig)"
@@ -30,35 +30,38 @@ _NO_STATE: Final = re.compile(
     re.IGNORECASE,
 )
 _ERROR: Final = re.compile(r"error|(?<!de)fault|fail|fehler|st(?:ö|oe)rung|defekt", re.IGNORECASE)
-_SHORT_BITS: Final = 4  # up to here a J1939 parameter is a state
+_SHORT_BITS: Final = 4  # J1939 parameters up to this length are discrete states
 _NMEA: Final = range(0x1F000, 0x1FF00)  # PGNs that NMEA 2000 defines
 
 
 def reserved_of(signal: Signal, *, is_j1939: bool, kind: ValueType | None = None, pgn: int = 0) -> Reserved:
-    """Return the raw values that the standard, `invalid` and the value table reserve. The first match counts.
+    """Return the raw ranges reserved by `invalid`, the value table and the standard. The first match applies.
 
-    A name in the value table reserves a value only where it can be no measurement or state: beyond the range
-    of a measurement, or where it says so itself (SNA: signal not available). `kind`: the type of the tag.
+    A label in the value table reserves a value only if it cannot be a measurement or state: it is outside the
+    signal's range, or the label says so (SNA: signal not available). `kind` is the value type of the tag.
     """
     if signal.is_float:
         return ()
-    found: list[tuple[range, Quality]] = [(range(raw, raw + 1), NOT_AVAILABLE) for raw in signal.invalid]
+    reserved: list[tuple[range, Quality]] = [(range(raw, raw + 1), NOT_AVAILABLE) for raw in signal.invalid]
     if not signal.has_reserved:
-        return tuple(found)
+        return tuple(reserved)
     for raw, text in signal.labels:
         if _is_no_value(signal, raw, text, kind):
             quality = SENDER_ERROR if _ERROR.search(text) else NOT_AVAILABLE
-            found.append((range(raw, raw + 1), quality))
+            reserved.append((range(raw, raw + 1), quality))
     if is_j1939 and not signal.is_signed:
-        found += _without_states(signal, _by_standard(signal.length), kind)
+        reserved += _without_states(signal, _by_standard(signal.length), kind)
     elif is_j1939 and pgn in _NMEA and signal.length >= _BYTES[0]:
         highest = (1 << signal.length - 1) - 1
-        found += [(range(highest - 1, highest), SENDER_ERROR), (range(highest, highest + 1), NOT_AVAILABLE)]
-    return tuple(found)
+        reserved += [
+            (range(highest - 1, highest), SENDER_ERROR),
+            (range(highest, highest + 1), NOT_AVAILABLE),
+        ]
+    return tuple(reserved)
 
 
 def hidden_states(signal: Signal, kind: ValueType) -> list[str]:
-    """Return the names in the value table that read like states, but that a tag shows as bad."""
+    """Return the labels in the value table that look like states but make the tag bad."""
     if signal.is_float or not signal.has_reserved:
         return []
     return [
@@ -84,7 +87,7 @@ def _is_no_value(signal: Signal, raw: int, text: str, kind: ValueType | None) ->
 
 
 def _is_beyond_range(signal: Signal, raw: int) -> bool:
-    """Return whether a raw value is outside the range that the database states."""
+    """Return whether a raw value is outside the range defined in the database."""
     scaled = raw * signal.scale + signal.offset
     low, high = signal.low, signal.high
     slack = abs(signal.scale) / 2
@@ -92,18 +95,22 @@ def _is_beyond_range(signal: Signal, raw: int) -> bool:
 
 
 def _names_its_range(signal: Signal) -> bool:
-    """Return whether at least half of the values in the range have names: they are states then."""
-    assert signal.low is not None  # only asked of a value beyond the range
-    assert signal.high is not None  # as above
+    """Return whether at least half of the values in the signal's range have labels, which
+    makes them states.
+    """
+    assert signal.low is not None  # only called for a signal with a range
+    assert signal.high is not None  # only called for a signal with a range
     named = sum(not _is_beyond_range(signal, raw) for raw, _ in signal.labels)
     return 2 * named >= (signal.high - signal.low) / abs(signal.scale) + 1
 
 
 def _without_states(signal: Signal, reserved: Reserved, kind: ValueType | None) -> Reserved:
-    """Remove the values that the value table names as states, such as 2 `torque control` of a mode.
+    """Remove from `reserved` the values that the value table labels as states, such as mode 2 `torque
+    control`.
 
-    A measurement has no states: whatever 254 is called, it is not 214 °C. Only the values that J1939 leaves
-    to each parameter (251 `park` of a gear) count there, for tags that show their names.
+    A measurement has no states: whatever its label, 254 is not 214 °C. For a measurement only the
+    parameter-specific values of J1939 (251 `park` for a gear) are removed, and only for string and integer
+    tags.
     """
     if not reserved or not signal.labels:
         return reserved
@@ -127,12 +134,12 @@ def _without_states(signal: Signal, reserved: Reserved, kind: ValueType | None) 
 
 
 def _by_standard(length: int) -> Reserved:
-    """SAE J1939-71, 5.1.4: ranges of transmitted signals."""
+    """Return the reserved ranges for a signal of this length (SAE J1939-71, 5.1.4)."""
     size = 1 << length
     if length in _BYTES:
         step = size >> 8
         return (
-            (range(0xFB * step, 0xFE * step), NOT_AVAILABLE),  # kept for later, and no number today
+            (range(0xFB * step, 0xFE * step), NOT_AVAILABLE),  # parameter-specific or reserved for future use
             (range(0xFE * step, 0xFF * step), SENDER_ERROR),
             (range(0xFF * step, size), NOT_AVAILABLE),
         )

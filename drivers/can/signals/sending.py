@@ -1,4 +1,4 @@
-"""Commands to frames: a value is sent in a whole frame, once or repeatedly until it expires."""
+"""Turns write commands into frames, which are sent once or repeated until the value expires."""
 
 from __future__ import annotations
 
@@ -21,20 +21,25 @@ from drivers.can.wire.frame import BIT_RATE_SWITCH, FD, FD_LENGTHS, Frame
 from gateway.core.clock import Clock
 from gateway.core.point import Value
 
-CLASSIC_MAX: Final = 8  # bytes of a frame that is none of CAN FD
+CLASSIC_MAX: Final = 8  # data bytes in a classic CAN frame
 COMPANION_NS: Final = 10_000_000_000
-"""J1939: a value that was written once accompanies single commands for its neighbours for this time."""
+"""J1939: how long a value that was written once is included in one-shot commands for other signals of its
+message.
+"""
 
 
 class Repetition(msgspec.Struct, frozen=True):
-    """How often a written value is sent again, and for how long after its command."""
+    """The interval at which a written value is resent, and for how long after the command."""
 
     every_ns: int
     for_ns: int
 
 
 class WritableSignal(msgspec.Struct, frozen=True):
-    """A tag that is written. `is_shown`: it shows what was sent, as it does not wait for a readback."""
+    """A writable signal.
+
+    If `is_shown` is set, its tag shows the sent value instead of waiting for a readback.
+    """
 
     signal: Signal
     repetition: Repetition | None
@@ -47,29 +52,29 @@ class _SetPoint(msgspec.Struct, kw_only=True):
     signal: Signal
     raw: int
     wall_ns: int  # when it was sent
-    sent_ns: int = 0  # the same, monotonic
+    sent_ns: int = 0  # when it was sent, on the monotonic clock
     is_shown: bool = False
-    every_ns: int = 0  # 0: it is not repeated, and does not expire
-    until_ns: int = NEVER_NS  # monotonic
+    every_ns: int = 0  # 0 if it is not repeated and does not expire
+    until_ns: int = NEVER_NS  # expiry time, on the monotonic clock
 
 
 class MessageSender:
-    """One message that the gateway sends to a device, and the set-points in it."""
+    """A message that the gateway sends to a device, with its current set-points."""
 
     def __init__(self, message: Message, reader: MessageReader, protection: Protection | None) -> None:
         self.message: Final = message
-        self.turn: Final = asyncio.Lock()  # a frame has what the one before it set
-        self.next_ns = NEVER_NS  # monotonic: when it is sent again
+        self.turn: Final = asyncio.Lock()  # each frame must include the previous command's value
+        self.next_ns = NEVER_NS  # monotonic time of the next repetition
         self._reader: Final = reader
         self._protection: Final = protection
-        self._set_points: Final[dict[str, _SetPoint]] = {}  # by signal, the newest last
-        self._lapsed: Final[dict[str, int]] = {}  # signal → wall clock when its set-point ended
-        self._doubtful: Final[set[str]] = set()  # lapsed because the outcome of a command is unknown
+        self._set_points: Final[dict[str, _SetPoint]] = {}  # by signal name, newest last
+        self._lapsed: Final[dict[str, int]] = {}  # wall-clock time at which each signal's set-point ended
+        self._doubtful: Final[set[str]] = set()  # signals whose last command has an unknown outcome
         self._is_sending = False
-        self._repeated: list[bytes] | None = None  # cached data of the frames that are repeated
+        self._repeated: list[bytes] | None = None  # cached data of the repeated frames
 
     def compose(self, writable: WritableSignal, value: Value, *, now_ns: int, wall_ns: int) -> bytes:
-        """Return the data that sets one signal. Raises ValueError, with a text for users."""
+        """Return the frame data that sets one signal. Raises ValueError with a user-facing message."""
         self._expire(now_ns, wall_ns)
         is_single = self.message.is_j1939 and writable.repetition is None and not self._interval_ns()
         old = [
@@ -83,7 +88,10 @@ class MessageSender:
         return self._data(writable.signal.name, encode(self.message, writable.signal, value), omitted=old)
 
     def frame(self, data: bytes, wall_ns: int, identifier: int | None = None) -> Frame:
-        """Return the frame with the next counter and its checksum. `identifier`: if not the message's."""
+        """Return the frame with the next counter value and its checksum.
+
+        `identifier` overrides the message's.
+        """
         identifier = self.message.identifier if identifier is None else identifier
         if not self.message.is_j1939 and len(data) > CLASSIC_MAX:
             data = data.ljust(next((size for size in FD_LENGTHS if size >= len(data)), len(data)), b"\0")
@@ -94,7 +102,7 @@ class MessageSender:
     def written(self, writable: WritableSignal, frame: Frame, now_ns: int) -> None:
         """Record that the frame of a command was sent."""
         signal, data, repetition = writable.signal, frame[1], writable.repetition
-        for other in self._set_points.values():  # bits may belong to several signals
+        for other in self._set_points.values():  # signals may overlap
             if bits_of(other.signal) & bits_of(signal) and is_present(self.message, other.signal, data):
                 other.raw = raw_bits(other.signal, data)
         for multiplexer in multiplexers_above(self.message, signal):
@@ -106,13 +114,15 @@ class MessageSender:
         self._keep(point)
         if repetition is not None:
             self.next_ns = now_ns + self._interval_ns()
-        self._reader.renew()  # another sender's next frame overrides this one, also if it is unchanged
+        self._reader.renew()  # another sender's next frame overrides this value even if it is unchanged
         if writable.is_shown:
             self._reader.show(frame, [signal.name])
 
     @contextmanager
     def sending(self, writable: WritableSignal, clock: Clock) -> Iterator[None]:
-        """Wrap the wait for a command's frame. A repetition meanwhile would follow it with the old value."""
+        """Suspend repetitions while a command's frame is being sent, since they would follow it with the old
+        value.
+        """
         self._is_sending = True
         try:
             yield
@@ -123,12 +133,12 @@ class MessageSender:
             self._is_sending = False
 
     def unconfirmed(self, writable: WritableSignal, wall_ns: int) -> None:
-        """Record that a command may or may not have arrived: neither its value nor the old one is known."""
+        """Record that a command may or may not have arrived, so that the signal's value is unknown."""
         self._end(writable.signal, wall_ns)
         self._doubtful.add(writable.signal.name)
 
     def repeated(self, now_ns: int, wall_ns: int) -> list[bytes]:
-        """Return the data that is due again, one for each multiplexer value. Expired values are not in it."""
+        """Return the data to resend, one frame per multiplexer value and without expired values."""
         self._expire(now_ns, wall_ns)
         if self._repeated is None or self._received():
             self._repeated = self._compose_repeated(wall_ns)
@@ -141,12 +151,12 @@ class MessageSender:
 
     def again(self, frame: Frame) -> None:
         """Record that a repeated frame was queued."""
-        shown = [
+        names = [
             name
             for name, point in self._set_points.items()
             if point.is_shown and is_present(self.message, point.signal, frame[1])
         ]
-        self._reader.show(frame, shown)
+        self._reader.show(frame, names)
 
     def _interval_ns(self) -> int:
         return min([point.every_ns for point in self._set_points.values() if point.every_ns], default=0)
@@ -164,7 +174,7 @@ class MessageSender:
             self._end(point.signal, wall_ns)
 
     def _end(self, signal: Signal, wall_ns: int) -> None:
-        """Drop a set-point, and those that share its bits."""
+        """Drop a set-point and any others that overlap it."""
         self._lapsed[signal.name], self._repeated = wall_ns, None
         for name, point in [*self._set_points.items()]:
             if point.signal.selection == signal.selection and bits_of(point.signal) & bits_of(signal):
@@ -179,14 +189,15 @@ class MessageSender:
             if point.every_ns and not any(is_present(self.message, point.signal, data) for data in frames):
                 try:
                     frames.append(self._data(name, point.raw))
-                except ValueError:  # a neighbour has expired without a start value: the tag becomes stale
+                except ValueError:  # another signal expired and has no start value: the tag goes stale
                     self._end(point.signal, wall_ns)
         return frames
 
     def _received(self) -> list[Frame]:
-        """Return the frames of another sender, newest first.
+        """Return the frames received from another sender, newest first.
 
-        A J1939 frame with the same PGN comes from the device itself: it is a status, not an earlier command.
+        On J1939 there are none: a frame with the same PGN comes from the device itself and is a status, not
+        an earlier command.
         """
         if self.message.is_j1939:
             return []
@@ -194,20 +205,22 @@ class MessageSender:
 
     def _data(self, name: str, raw: int, omitted: Collection[str] = ()) -> bytes:
         message, received = self.message, self._received()
-        kept: dict[str, int] = {}
+        current: dict[str, int] = {}
         lapsed: set[str] = set()
         for signal in message.signals:
             seen_ns = next((time for _, data, time in received if is_present(message, signal, data)), -1)
             point = None if signal.name in omitted else self._set_points.get(signal.name)
             if point is not None and (point.every_ns or point.wall_ns >= seen_ns):
-                kept[signal.name] = point.raw
+                current[signal.name] = point.raw
             elif self._lapsed.get(signal.name, -2) >= seen_ns or (
                 seen_ns >= 0 and self._reader.is_overdue(signal)
             ):
                 lapsed.add(signal.name)
-        made_later = () if self._protection is None else self._protection.signals
+        protection_signals = () if self._protection is None else self._protection.signals
         frames = [data for _, data, _ in received]
-        data = compose_raw(message, {name: raw}, frames, kept=kept, lapsed=lapsed, made_later=made_later)
+        data = compose_raw(
+            message, {name: raw}, frames, kept=current, lapsed=lapsed, made_later=protection_signals
+        )
         for other in (lapsed & self._doubtful) - {name}:
             if not message.is_j1939 and is_present(message, message.by_name[other], data):
                 raise ValueError(

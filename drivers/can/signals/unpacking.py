@@ -1,4 +1,4 @@
-"""Signals that are whole bytes, read by `struct`: one call for all of one byte order."""
+"""Reads byte-aligned signals with `struct`, using one call per byte order."""
 
 from __future__ import annotations
 
@@ -16,30 +16,35 @@ _OCTET: Final = 8
 
 
 class Unpacking(msgspec.Struct, frozen=True):
-    """One call: its format for the whole frame, and which signals it gives, by their place in the list."""
+    """One `struct` call: its format for the whole frame, and the indexes of the signals that it returns."""
 
     format: str
     signals: tuple[int, ...]
 
 
 def unpackings(signals: Sequence[Signal], size: int) -> list[Unpacking]:
-    """For a frame of `size` bytes. Signals that are in none are to be cut out of the frame's bits."""
-    wide: dict[bool, list[int]] = {False: [], True: []}  # by whether they are big-endian
+    """Return the `struct` calls for a frame of `size` bytes.
+
+    Signals not covered must be extracted by shifting.
+    """
+    wide: dict[bool, list[int]] = {False: [], True: []}  # keyed by is_big_endian
     single: list[int] = []
     for number, signal in enumerate(signals):
         if _first_octet(signal) is not None:
             (single if signal.length == _OCTET else wide[signal.is_big_endian]).append(number)
-    found = []
+    calls = []
     for is_big_endian, numbers in wide.items():
         if not numbers or len(numbers) + len(single) <= 1:
             continue
-        found.append(_unpacking(signals, [*numbers, *single], size, is_big_endian=is_big_endian))
-        single = [one for one in single if one not in found[-1].signals]
-    return found
+        calls.append(_unpacking(signals, [*numbers, *single], size, is_big_endian=is_big_endian))
+        single = [index for index in single if index not in calls[-1].signals]
+    return calls
 
 
 def _first_octet(signal: Signal) -> int | None:
-    """None where the signal is no whole bytes that `struct` knows."""
+    """Return the index of the signal's first byte, or None if it is not byte-aligned with a size that
+    `struct` supports.
+    """
     if signal.length not in _WHOLE or signal.start & 7 != (7 if signal.is_big_endian else 0):
         return None
     return signal.start >> 3
@@ -48,19 +53,19 @@ def _first_octet(signal: Signal) -> int | None:
 def _unpacking(
     signals: Sequence[Signal], numbers: Sequence[int], size: int, *, is_big_endian: bool
 ) -> Unpacking:
-    text, end, taken = (">" if is_big_endian else "<"), 0, []
-    for number in sorted(numbers, key=lambda one: signals[one].start):
+    text, end, included = (">" if is_big_endian else "<"), 0, []
+    for number in sorted(numbers, key=lambda index: signals[index].start):
         signal = signals[number]
         first = signal.start >> 3
         if first < end:
-            continue  # it overlaps another one
+            continue  # overlaps the previous signal
         code = _FLOATS[signal.length] if signal.is_float else _WHOLE[signal.length]
         text += "x" * (first - end) + (code.lower() if signal.is_signed else code)
         end = first + signal.length // 8
-        taken.append(number)
-    return Unpacking(text + "x" * (size - end), tuple(taken))
+        included.append(number)
+    return Unpacking(text + "x" * (size - end), tuple(included))
 
 
-def unpacker(one: Unpacking) -> object:
-    """What the generated source calls."""
-    return struct.Struct(one.format).unpack
+def unpacker(unpacking: Unpacking) -> object:
+    """Return the unpack function that the generated code calls."""
+    return struct.Struct(unpacking.format).unpack

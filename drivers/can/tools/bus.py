@@ -1,4 +1,4 @@
-"""The bus of a command: the options that name it, and an open bus whose failure ends the work."""
+"""Helpers for the CAN commands: the options that select a bus, and opening, reading and writing it."""
 
 from __future__ import annotations
 
@@ -23,31 +23,31 @@ from gateway.terminal.control_options import Command
 
 FULL_WAIT_S: Final = 0.002
 _VIRTUAL: Final = frozenset({"virtual", "udp_multicast"})
-"""Buses of python-can between programs."""
+"""The python-can interfaces that only connect processes."""
 _VIRTUAL_INTERFACES: Final = frozenset({"vcan", "vxcan"})
-"""Kinds of network interfaces, as `ip link add type` names them."""
+"""The virtual network interface types, as named by `ip link add type`."""
 
 _OPTIONS: Final = (
     click.option(
         "--interface",
         metavar="NAME",
-        help="An adapter that is no network interface, as python-can names it: slcan, pcan, udp_multicast …",
+        help="python-can name of an adapter that is not a network interface: slcan, pcan, udp_multicast …",
     ),
-    click.option("--bitrate", type=int, metavar="BIT/S", help="Bit rate, for such an adapter."),
+    click.option("--bitrate", type=int, metavar="BIT/S", help="Bit rate of the --interface adapter."),
     click.option("--fd", is_flag=True, help="CAN FD."),
-    click.option("--data-bitrate", type=int, metavar="BIT/S", help="With --fd: bit rate of the data."),
+    click.option("--data-bitrate", type=int, metavar="BIT/S", help="With --fd: bit rate of the data phase."),
     click.option(
         "--set",
         "settings",
         multiple=True,
         metavar="NAME=VALUE",
-        help="Another setting of such an adapter, as python-can names it: tty_baudrate=115200.",
+        help="Additional python-can setting for the --interface adapter: tty_baudrate=115200.",
     ),
 )
 
 
 def bus_options(command: Command) -> Command:
-    """The options that say what CHANNEL is."""
+    """Add the options that describe CHANNEL to a click command."""
     for option in reversed(_OPTIONS):
         command = option(command)
     return command
@@ -62,7 +62,10 @@ def bus_of(
     data_bitrate: int | None,
     settings: tuple[str, ...],
 ) -> CanLink:
-    """The bus as a link. Raises `click.UsageError`, and `GatewayError` where a package is missing."""
+    """Build a link from the command options.
+
+    Raises `click.UsageError`, or `GatewayError` if a package is missing.
+    """
     keys = {
         "channel": channel,
         "interface": interface,
@@ -90,9 +93,9 @@ def _setting(text: str) -> tuple[str, bool | int | float | str]:
 
 
 def is_virtual(link: CanLink) -> bool:
-    """Whether the bus only connects programs: nothing that moves hears what is sent there.
+    """Return whether the bus only connects processes, so that no machine can act on its frames.
 
-    Raises `LinkError` if there is no such interface.
+    Raises `LinkError` if the interface does not exist.
     """
     if link.interface != SOCKETCAN:
         return link.interface in _VIRTUAL
@@ -100,22 +103,22 @@ def is_virtual(link: CanLink) -> bool:
 
 
 def allow_sending(link: CanLink, *, is_meant: bool) -> None:
-    """Raises `GatewayError` for a real bus, unless somebody said that it is meant, and for none."""
+    """Raise `GatewayError` if the bus is real or does not exist, unless `is_meant` (--transmit) is set."""
     if not is_meant and not is_virtual(link):
         raise GatewayError(
-            f"found {link.peer()}, where machines may act on what is sent, expected a virtual bus such as "
-            "vcan0; --transmit if it is meant"
+            f"found {link.peer()}, where machines may act on the frames, expected a virtual bus such as "
+            "vcan0; use --transmit to send anyway"
         )
 
 
 @asynccontextmanager
-async def listening(link: CanLink, take: TakeFrames) -> AsyncIterator[Bus]:
-    """The open bus, whose frames go to `take`. Its failure ends the block with `LinkError`."""
+async def listening(link: CanLink, on_frames: TakeFrames) -> AsyncIterator[Bus]:
+    """Open the bus and pass received frames to `on_frames`. A bus failure ends the block with `LinkError`."""
     async with open_bus(link, None) as bus:
         try:
             async with asyncio.TaskGroup() as group:
-                task = group.create_task(bus.receive(take))
-                await asyncio.sleep(0)  # it listens before anything is sent
+                task = group.create_task(bus.receive(on_frames))
+                await asyncio.sleep(0)  # start receiving before anything is sent
                 yield bus
                 task.cancel()
         except* GatewayError as several:
@@ -123,18 +126,18 @@ async def listening(link: CanLink, take: TakeFrames) -> AsyncIterator[Bus]:
 
 
 async def send(bus: Bus, frame: Frame) -> None:
-    """Send it, as soon as the queue has room. Raises `LinkError`."""
-    while not bus.send(frame):  # noqa: ASYNC110 - a queue of the kernel tells nobody when it has room
+    """Send a frame, waiting for space in the transmit queue. Raises `LinkError`."""
+    while not bus.send(frame):  # noqa: ASYNC110 - the kernel does not signal free space
         await asyncio.sleep(FULL_WAIT_S)
 
 
 def lost_frames(report: BusReport) -> int:
-    """Frames that came to this computer and not to us, whoever dropped them."""
+    """Return the number of frames that reached this computer but were dropped before being read."""
     return sum(count for name, count in report.counters.items() if name.startswith("frames dropped"))
 
 
 async def until_told(work: Awaitable[None], *, for_s: float | None) -> None:
-    """Do the work to its end, until Ctrl-C or SIGTERM, or for so long."""
+    """Await `work` until it finishes, Ctrl-C or SIGTERM arrives, or `for_s` seconds have passed."""
     task = asyncio.ensure_future(work)
     on_stop_signal(task.cancel)
     with contextlib.suppress(TimeoutError, asyncio.CancelledError):

@@ -1,4 +1,4 @@
-"""`gateway can …`, `gateway probe can` and `gateway simulate can`."""
+"""The commands `gateway can …`, `gateway probe can` and `gateway simulate can`."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ _DATABASE: Final = click.option(
     multiple=True,
     type=click.Path(path_type=Path, dir_okay=False, exists=True),
     metavar="FILE",
-    help="DBC, KCD, SYM or ARXML file with the messages. May be given several times.",
+    help="DBC, KCD, SYM or ARXML file that defines the messages. May be given several times.",
 )
-_FOR: Final = click.option("--for", "for_ns", type=DURATION, help="End after this time, such as 20s.")
+_FOR: Final = click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
 
 _TRANSMIT: Final = click.option(
-    "--transmit", is_flag=True, help="Send to a real bus, where machines act on it."
+    "--transmit", is_flag=True, help="Allow sending to a real bus, where machines may act on the frames."
 )
 
 
@@ -42,8 +42,8 @@ _ZONE: Final = click.option(
     type=Read("ZONE", _zone),
     default="",
     metavar="ZONE",
-    help="Time zone of asc, blf and trc files, which do not say theirs: Europe/Berlin, UTC, +02:00. "
-    "Default: that of this computer.",
+    help="Time zone of asc, blf and trc files, which do not store one: Europe/Berlin, UTC, +02:00. Default: "
+    "the local time zone.",
 )
 
 
@@ -53,9 +53,9 @@ def _seconds(ns: int | None) -> float | None:
 
 @click.group()
 def can() -> None:
-    """Look at a CAN bus, record it, and replay recordings.
+    """Monitor, record and replay CAN traffic.
 
-    CHANNEL is a network interface such as can0, or with --interface the name of another adapter.
+    CHANNEL is a network interface such as can0 or, with --interface, the channel of another adapter.
     """
 
 
@@ -63,31 +63,33 @@ def can() -> None:
 @click.argument("channel")
 @_DATABASE
 @click.option(
-    "--j1939", is_flag=True, help="Messages by PGN and source address. Default: as a database says."
+    "--j1939",
+    is_flag=True,
+    help="Group messages by PGN and source address. Default: on if a database is marked as J1939.",
 )
 @click.option(
     "--only",
     multiple=True,
     metavar="PATTERN",
-    help="Only messages whose identifier or name is like this: '0x18FEF1*', 'EEC*'; on J1939 also pgn:65265 "
-    "and @0x00, a source.",
+    help="Show only messages whose identifier or name matches: '0x18FEF1*', 'EEC*'. On J1939 also a PGN "
+    "(pgn:65265) or a source address (@0x00).",
 )
 @_FOR
 @bus_options
 def sniff(
     channel: str,
     database: tuple[Path, ...],
-    j1939: bool,  # noqa: FBT001 - click hands flags over as they are
+    j1939: bool,  # noqa: FBT001 - click passes flags as bool
     only: tuple[str, ...],
     for_ns: int | None,
     **bus: Any,
 ) -> None:
-    """Show each message on the bus with its rate, its data, and its values. Sends nothing.
+    """Show each message's rate, data and values.
 
-    CHANNEL may also be the file of a recording.
+    Sends nothing. CHANNEL may also be a recording file.
 
-    Bytes that have just changed are bright, those that never did are dim. On J1939 the gateway knows common
-    messages without a database.
+    Bytes that have just changed are bright, and bytes that never changed are dim. Common J1939 messages are
+    decoded without a database.
     """
     from drivers.can.recording.open import FORMATS
     from drivers.can.tools.sniff import database_of, sniff_recording
@@ -95,18 +97,18 @@ def sniff(
     from drivers.can.tools.traffic import Traffic
     from gateway.aio.loop import run as run_loop
 
-    known = database_of(database, is_j1939=j1939)
-    is_j1939 = j1939 or known.is_j1939
+    merged = database_of(database, is_j1939=j1939)
+    is_j1939 = j1939 or merged.is_j1939
     if is_j1939 and not j1939:
-        known = database_of(database, is_j1939=True)
-    traffic = Traffic(known, by_pgn=is_j1939, only=only)
+        merged = database_of(database, is_j1939=True)
+    traffic = Traffic(merged, by_pgn=is_j1939, only=only)
     if Path(channel).is_file() or Path(channel).suffix.removeprefix(".") in FORMATS:
         raise SystemExit(sniff_recording(Path(channel), traffic))
     link = bus_of(channel, **bus)
     raise SystemExit(run_loop(show(link, traffic, for_s=_seconds(for_ns))))
 
 
-@can.command(short_help="Write what is on a bus to a file.")
+@can.command(short_help="Record a bus to a file.")
 @click.argument("channel")
 @click.argument("file", type=_FILE, required=False)
 @_ZONE
@@ -115,8 +117,8 @@ def sniff(
 def record(channel: str, file: Path | None, zone: datetime.tzinfo, for_ns: int | None, **bus: Any) -> None:
     """Record a bus until Ctrl-C. Sends nothing.
 
-    FILE ends with its format: .log (candump), .asc or .blf (CANalyzer), .trc (PCAN). Default: a .log that is
-    named after the channel and the time.
+    The extension of FILE selects the format: .log (candump), .asc or .blf (CANalyzer), .trc (PCAN). Default:
+    a .log file named after the channel and the time.
     """
     from drivers.can.tools.record import record as write
     from gateway.aio.loop import run as run_loop
@@ -128,13 +130,13 @@ def record(channel: str, file: Path | None, zone: datetime.tzinfo, for_ns: int |
     raise SystemExit(run_loop(write(link, path, zone=zone, for_s=_seconds(for_ns))))
 
 
-@can.command(short_help="Send the frames of a recording.")
+@can.command(short_help="Replay a recording on a bus.")
 @click.argument("file", type=_FILE)
 @click.argument("channel")
 @click.option(
-    "--speed", default="1", show_default=True, metavar="FACTOR", help="10 is ten times as fast; max."
+    "--speed", default="1", show_default=True, metavar="FACTOR", help="Speed factor, such as 10, or max."
 )
-@click.option("--channel", "recorded", metavar="NAME", help="Channel in the file. Default: the first.")
+@click.option("--channel", "recorded", metavar="NAME", help="Recorded channel to replay. Default: the first.")
 @_TRANSMIT
 @_ZONE
 @_FOR
@@ -144,17 +146,19 @@ def replay(
     channel: str,
     speed: str,
     recorded: str | None,
-    transmit: bool,  # noqa: FBT001 - click hands flags over as they are
+    transmit: bool,  # noqa: FBT001 - click passes flags as bool
     zone: datetime.tzinfo,
     for_ns: int | None,
     **bus: Any,
 ) -> None:
-    """Send the frames of a recording to a virtual bus, with the gaps in time that they had.
+    """Replay a recording on a virtual bus.
+
+    The frames keep their original timing.
 
     \b
-      ip link add dev vcan0 type vcan; ip link set vcan0 up
-      gateway can replay truck.blf vcan0
-      gateway can replay truck.asc vcan0 --speed 10
+    ip link add dev vcan0 type vcan; ip link set vcan0 up
+    gateway can replay truck.blf vcan0
+    gateway can replay truck.asc vcan0 --speed 10
     """
     from drivers.can.tools.bus import allow_sending
     from drivers.can.tools.replay import Replay
@@ -163,8 +167,8 @@ def replay(
 
     link = bus_of(channel, **bus)
     allow_sending(link, is_meant=transmit)
-    one = Replay(file, zone=zone, speed=_speed(speed), channel=recorded)
-    raise SystemExit(run_loop(send(link, one, for_s=_seconds(for_ns))))
+    player = Replay(file, zone=zone, speed=_speed(speed), channel=recorded)
+    raise SystemExit(run_loop(send(link, player, for_s=_seconds(for_ns))))
 
 
 def _speed(text: str) -> float | None:
@@ -179,13 +183,21 @@ def _speed(text: str) -> float | None:
     return speed
 
 
-@can.command(short_help="Write a recording in another format.")
+@can.command(short_help="Convert a recording to another format.")
 @click.argument("file", type=_FILE)
 @click.argument("new_file", type=_FILE)
 @_ZONE
-@click.option("--to-zone", type=Read("ZONE", _zone), metavar="ZONE", help="Of NEW_FILE. Default: as --zone.")
+@click.option(
+    "--to-zone",
+    type=Read("ZONE", _zone),
+    metavar="ZONE",
+    help="Time zone of NEW_FILE. Default: same as --zone.",
+)
 def convert(file: Path, new_file: Path, zone: datetime.tzinfo, to_zone: datetime.tzinfo | None) -> None:
-    """Write the recording in FILE in the format of NEW_FILE's ending: .log, .asc, .blf or .trc."""
+    """Convert a recording to another format.
+
+    The extension of NEW_FILE selects the format: .log, .asc, .blf or .trc.
+    """
     from drivers.can.tools.record import convert as write
 
     raise SystemExit(write(file, new_file, zone=zone, to_zone=to_zone or zone))
@@ -199,9 +211,9 @@ def convert(file: Path, new_file: Path, zone: datetime.tzinfo, to_zone: datetime
     multiple=True,
     type=click.IntRange(1, 127),
     metavar="NODE",
-    help="A CANopen drive with this number, too. May be given several times.",
+    help="Also simulate a CANopen drive with this node ID. May be given several times.",
 )
-@click.option("--seed", type=int, default=0, show_default=True, help="Another number gives other faults.")
+@click.option("--seed", type=int, default=0, show_default=True, help="Random seed for the faults.")
 @_TRANSMIT
 @_FOR
 @bus_options
@@ -209,17 +221,18 @@ def simulate(
     channel: str,
     nodes: tuple[int, ...],
     seed: int,
-    transmit: bool,  # noqa: FBT001 - click hands flags over as they are
+    transmit: bool,  # noqa: FBT001 - click passes flags as bool
     for_ns: int | None,
     **bus: Any,
 ) -> None:
-    """Simulate an engine and a transmission on J1939, with faults that come and go.
+    """Simulate a J1939 engine and transmission.
 
-    TSC1 sets the speed of the engine. While it runs, it accepts these lines on standard input:
+    Faults appear and clear intermittently, and TSC1 sets the engine speed. The simulator accepts these
+    commands on standard input:
 
     \b
-      fault 110 0     report a fault: SPN and FMI
-      clear           all faults are gone
+    fault 110 0     report a fault: SPN and FMI
+    clear           clear all faults
     """
     from drivers.can.tools.bus import allow_sending
     from drivers.can.tools.simulate import simulate as run
@@ -230,22 +243,26 @@ def simulate(
     raise SystemExit(run_loop(run(link, nodes=nodes, seed=seed, for_s=_seconds(for_ns))))
 
 
-@click.command(short_help="Say what is on a bus.")
+@click.command(short_help="List the messages and nodes on a bus.")
 @click.argument("channel")
-@click.option("--ask", is_flag=True, help="Ask the devices who they are. Otherwise nothing is sent.")
+@click.option(
+    "--ask", is_flag=True, help="Request identification from the devices. Otherwise nothing is sent."
+)
 @click.option("--for", "for_ns", type=DURATION, default="5s", show_default=True, help="How long to listen.")
 @bus_options
 def probe(
     channel: str,
-    ask: bool,  # noqa: FBT001 - click hands flags over as they are
+    ask: bool,  # noqa: FBT001 - click passes flags as bool
     for_ns: int,
     **bus: Any,
 ) -> None:
-    """Say which messages, J1939 control units and CANopen nodes are on a bus.
+    """List the messages and nodes on a bus.
+
+    Finds J1939 control units and CANopen nodes.
 
     \b
-      gateway probe can can0
-      gateway probe can can0 --ask
+    gateway probe can can0
+    gateway probe can can0 --ask
     """
     from drivers.can.tools.probe import probe as look
     from gateway.aio.loop import run as run_loop

@@ -1,4 +1,4 @@
-"""A simulated control unit on J1939, without I/O: address claim, cyclic messages, requests, faults."""
+"""A simulated J1939 control unit without I/O: address claim, cyclic messages, requests and faults."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from drivers.can.wire.j1939.transport import PGNS as TRANSPORT_PGNS
 from drivers.can.wire.j1939.transport import Transport
 from drivers.can.wire.j1939.trouble_codes import TroubleCode, encode
 
-FAULTS_EVERY_NS: Final = 1_000_000_000  # J1939-73 §5.7.1: DM1 once a second, and when something changes
+FAULTS_EVERY_NS: Final = 1_000_000_000  # J1939-73 §5.7.1: DM1 is sent every second and on change
 _NOT_KNOWN: Final = 1  # J1939-21 §5.4.4: negative acknowledgement
 
 Measure: TypeAlias = Callable[[], Mapping[str, float]]
-"""The values of a message's signals now."""
+"""A function that returns the current values of a message's signals."""
 
 
 class Cyclic(msgspec.Struct):
-    """A message that is sent in its cycle; with cycle 0 when it is asked for."""
+    """A message that is sent cyclically, or only on request if its cycle time is 0."""
 
     message: Message
     measure: Measure
@@ -34,7 +34,10 @@ class Cyclic(msgspec.Struct):
 
 
 class ControlUnit:
-    """`receive` and `on_deadline` return the frames that it sends. Times are monotonic."""
+    """A simulated J1939 control unit.
+
+    `receive` and `on_deadline` return the frames to send. Times are monotonic.
+    """
 
     def __init__(
         self,
@@ -46,7 +49,10 @@ class ControlUnit:
         texts: Mapping[int, str],
         hear: Callable[[int, bytes, int], None] | None = None,
     ) -> None:
-        """`name`: the NAME. `texts`: by PGN, such as the VIN. `hear(pgn, data, now_ns)`: messages to it."""
+        """`name` is the J1939 NAME. `texts` holds identification such as the VIN, by PGN.
+
+        `hear(pgn, data, now_ns)` is called for other messages addressed to this unit.
+        """
         self.title: Final = title
         self.faults: Final[dict[tuple[int, int], TroubleCode]] = {}
         self._cyclic: Final = [Cyclic(message, measure) for message, measure in cyclic]
@@ -60,28 +66,28 @@ class ControlUnit:
 
     @property
     def address(self) -> int | None:
-        """Its address on the bus; None until it has one."""
+        """The claimed address, or None if the unit has none yet."""
         return self._claim.address
 
     def start(self, now_ns: int) -> list[Frame]:
-        """Switched on."""
+        """Power the unit on and return its address claim frames."""
         self._claim.opened(now_ns)
         return self._claim.to_send()
 
     def report(self, spn: int, fmi: int) -> None:
-        """A fault comes, perhaps again."""
+        """Activate a fault, or increment its occurrence count."""
         before = self.faults.get((spn, fmi))
         count = 1 if before is None else (before.count or 0) + 1
         self.faults[spn, fmi] = TroubleCode(spn, fmi, count)
         self._is_changed = True
 
     def clear(self) -> None:
-        """All faults are gone."""
+        """Clear all faults."""
         self._is_changed = self._is_changed or bool(self.faults)
         self.faults.clear()
 
     def receive(self, frame: Frame, now_ns: int) -> list[Frame]:
-        """A frame of the bus."""
+        """Handle a frame from the bus and return the frames to send in response."""
         identifier, data, _ = frame
         if not identifier & EXTENDED:
             return []
@@ -89,7 +95,7 @@ class ControlUnit:
         if header.pgn == pgns.ADDRESS_CLAIMED and len(data) == 8:
             self._claimed(header.source, int.from_bytes(data, "little"), now_ns)
         elif header.source == self.address:
-            return []  # an echo of our own
+            return []  # echo of this unit's own frame
         elif header.destination in (self.address, GLOBAL):
             if header.pgn in TRANSPORT_PGNS:
                 self._transport.receive(header, data, now_ns, now_ns)
@@ -100,32 +106,32 @@ class ControlUnit:
         return self._to_send()
 
     def deadline_ns(self) -> int:
-        """When `on_deadline` must be called; it may be called earlier."""
+        """Return when `on_deadline` must next be called. Calling it earlier is harmless."""
         if self.address is None:
             return self._claim.deadline_ns() or (1 << 63) - 1
-        times = [one.next_ns for one in self._cyclic if one.message.cycle_ns]
+        times = [cyclic.next_ns for cyclic in self._cyclic if cyclic.message.cycle_ns]
         others = (self._transport.deadline_ns(), self._claim.deadline_ns())
         times += [time for time in others if time is not None]
         return min([*times, 0 if self._is_changed else self._faults_ns])
 
     def on_deadline(self, now_ns: int) -> list[Frame]:
-        """Send what is due."""
+        """Run the timers and return the frames that are due."""
         self._claim.on_deadline(now_ns)
         self._transport.set_address(self.address)
         if self.address is None:
             return self._to_send()
         self._transport.on_deadline(now_ns)
-        for one in self._cyclic:
-            if one.message.cycle_ns and now_ns >= one.next_ns:
-                due_ns = one.next_ns + one.message.cycle_ns
-                one.next_ns = due_ns if due_ns > now_ns else now_ns + one.message.cycle_ns
-                self._send(one, GLOBAL, now_ns)
+        for cyclic in self._cyclic:
+            if cyclic.message.cycle_ns and now_ns >= cyclic.next_ns:
+                due_ns = cyclic.next_ns + cyclic.message.cycle_ns
+                cyclic.next_ns = due_ns if due_ns > now_ns else now_ns + cyclic.message.cycle_ns
+                self._send(cyclic, GLOBAL, now_ns)
         if now_ns >= self._faults_ns or self._is_changed:
             self._faults_ns, self._is_changed = now_ns + FAULTS_EVERY_NS, False
             self._transport.send(pgns.DM1, self._report(), now_ns=now_ns)
         return self._to_send()
 
-    # Parts
+    # Helpers
 
     def _claimed(self, source: int, name: int, now_ns: int) -> None:
         self._nodes.claimed(source, name, now_ns)
@@ -137,9 +143,9 @@ class ControlUnit:
             self._claim.requested(header.source, now_ns)
             return
         to = header.source if header.destination != GLOBAL else GLOBAL
-        asked = next((one for one in self._cyclic if one.message.pgn == pgn), None)
-        if asked is not None:
-            self._send(asked, to, now_ns)
+        requested = next((cyclic for cyclic in self._cyclic if cyclic.message.pgn == pgn), None)
+        if requested is not None:
+            self._send(requested, to, now_ns)
         elif pgn == pgns.DM1:
             self._transport.send(pgn, self._report(), now_ns=now_ns)
         elif pgn == pgns.DM11:  # clear the faults
@@ -154,9 +160,9 @@ class ControlUnit:
         data = bytes((code, 0xFF, 0xFF, 0xFF, header.source)) + pgn_bytes(pgn)
         self._transport.send(pgns.ACKNOWLEDGEMENT, data, now_ns=now_ns)
 
-    def _send(self, one: Cyclic, destination: int, now_ns: int) -> None:
-        data = compose(one.message, one.measure(), None)
-        self._transport.send(one.message.pgn, data, destination=destination, now_ns=now_ns)
+    def _send(self, cyclic: Cyclic, destination: int, now_ns: int) -> None:
+        data = compose(cyclic.message, cyclic.measure(), None)
+        self._transport.send(cyclic.message.pgn, data, destination=destination, now_ns=now_ns)
 
     def _report(self) -> bytes:
         lamps = {"amber_warning": "on"} if self.faults else None

@@ -1,8 +1,7 @@
-"""`gateway import dbc FILE`: the messages of a CAN database as device maps, one for each sender.
+"""`gateway import dbc FILE`: converts a CAN database into device maps, one for each sender.
 
-On J1939 a sender has a map for each of its source addresses.
-
-The tags have their bits, so that the maps need no database. KCD, SYM and ARXML files are read, too.
+On J1939, a sender gets one map per source address. The tags use bit-field addresses, so the maps need no
+database. KCD, SYM and ARXML files are also supported.
 """
 
 from __future__ import annotations
@@ -36,19 +35,27 @@ from gateway.core.plugin import ImportFormat
 class _Group(NamedTuple):
     """The messages that become one map."""
 
-    source: int | None  # J1939's source address
+    source: int | None  # J1939 source address
     messages: list[Message]
 
 
 def read_messages(data: bytes, file: str, *, kind: str, messages: str = "*") -> Draft:
-    """`messages`: patterns of their names, with commas between them. Raises `ConfigError`."""
+    """Convert a database file into draft device maps. Raises `ConfigError`.
+
+    `messages` is a comma-separated list of glob patterns that select messages by name.
+    """
     name = PurePath(file).name
     database = read_database(data, name if name.lower().endswith(f".{kind}") else f"{name}.{kind}")
     patterns = [glob(pattern.strip()) for pattern in messages.split(",")]
-    chosen = [one for one in database.messages if any(pattern.fullmatch(one.name) for pattern in patterns)]
+    chosen = [
+        message
+        for message in database.messages
+        if any(pattern.fullmatch(message.name) for pattern in patterns)
+    ]
     if not chosen and database.messages:
         raise ConfigError(
-            f"{file}: found no message like '{messages}', expected a name such as {database.messages[0].name}"
+            f"{file}: found no message matching '{messages}', expected a name such "
+            f"as {database.messages[0].name}"
         )
     importer = _Importer(database, file)
     importer.add_maps(chosen)
@@ -56,20 +63,22 @@ def read_messages(data: bytes, file: str, *, kind: str, messages: str = "*") -> 
 
 
 class _Importer:
-    """Builds the maps of one database. Each guess is noted on its tag's row and in the remarks."""
+    """Builds the device maps for one database. Each guess is recorded on the tag's row and in the remarks."""
 
     def __init__(self, database: Database, file: str) -> None:
         self.draft: Final = Draft(f"the CAN database {PurePath(file).name}")
         self._database: Final = database
         self._file: Final = file
-        self._guesses: Final = {fault.about: fault.guess for fault in database.problems if fault.guess}
-        for fault in database.problems:
-            text = f"found {fault.found}, expected {fault.expected}"
-            if fault.guess:
-                text = f"{fault.about}: guessed the {fault.guess}: {text}"
-            elif fault.about and not fault.is_warning:
-                text = f"{fault.about} is left out: {text}"
-            self._remark(fault.place, text)
+        self._guesses: Final = {
+            problem.about: problem.guess for problem in database.problems if problem.guess
+        }
+        for problem in database.problems:
+            text = f"found {problem.found}, expected {problem.expected}"
+            if problem.guess:
+                text = f"{problem.about}: guessed the {problem.guess}: {text}"
+            elif problem.about and not problem.is_warning:
+                text = f"{problem.about} is skipped: {text}"
+            self._remark(problem.place, text)
 
     def add_maps(self, messages: Sequence[Message]) -> None:
         """Add a map for each sender, and on J1939 for each of its source addresses."""
@@ -82,8 +91,8 @@ class _Importer:
             groups = _by_source(its_messages)
             for group in groups:
                 is_split = len(groups) > 1 and group.source is not None
-                wanted = f"{sender}_{group.source:02X}" if is_split else sender
-                name = _unused(wanted, self.draft.templates)
+                base_name = f"{sender}_{group.source:02X}" if is_split else sender
+                name = _unused(base_name, self.draft.templates)
                 if is_split:
                     text = (
                         f"{sender} has several source addresses: the map {name} is for 0x{group.source:02X}"
@@ -116,14 +125,14 @@ class _Importer:
         return template
 
     def _message_keys(self, message: Message, group: _Group) -> tuple[dict[str, Any], list[str]]:
-        """Return the keys that all tags of a message share, and what was guessed for them."""
+        """Return the keys shared by all tags of a message, and the names of the guessed properties."""
         keys: dict[str, Any] = {}
         guesses: dict[str, str] = {}
         if message.is_j1939:
-            assert group.source is not None  # `_by_source` gives each such message one
+            assert group.source is not None  # `_by_source` assigns one to every J1939 message
             if _source_of(message) is None:
                 reason = f"its identifier has the placeholder 0x{message.identifier & 0xFF:02X}"
-                guesses["source address"] = f"0x{group.source:02X}, as {reason}; check `source`"
+                guesses["source address"] = f"0x{group.source:02X}, because {reason}; check `source`"
             destination = destination_of(message, self._database.messages, group.source)
             if destination is not None:
                 keys["destination"] = destination
@@ -131,45 +140,48 @@ class _Importer:
             keys["fast_packet"] = uses_fast_packets(message)
         first = self._database.by_identifier[message.identifier]
         if first.signals != message.signals:
-            guesses["layout"] = f"{first.name} has the same identifier and other signals"
+            guesses["layout"] = f"{first.name} has the same identifier but different signals"
         for guess, reason in guesses.items():
             self._remark(message.place, f"{message.name}: guessed the {guess}: {reason}")
         return keys, [*guesses]
 
-    def _remark(self, place: str, text: str) -> None:
-        line = place.rpartition(":")[2]
+    def _remark(self, location: str, text: str) -> None:
+        line = location.rpartition(":")[2]
         self.draft.remarks.append(
             Remark(FilePosition(self._file, int(line) if line.isdigit() else 1, 1), text)
         )
 
 
 def _source_of(message: Message) -> int | None:
-    """Return the source address in a J1939 identifier; None for the null and the global address."""
+    """Return the source address in a J1939 identifier, or None for the null and global addresses."""
     source = message.identifier & 0xFF
     return source if source < NULL else None
 
 
 def _by_source(messages: Sequence[Message]) -> list[_Group]:
-    """Split a sender's messages by source address. Others join its first address, or 0: the engine."""
+    """Group a sender's messages by source address.
+
+    Messages without a source address go to the sender's first address, or to 0 (the engine) if there is none.
+    """
     sources = [_source_of(message) for message in messages if message.is_j1939]
     if not sources:
         return [_Group(None, list(messages))]
     default = next((source for source in sources if source is not None), 0)
     groups: dict[int, _Group] = {}
     for message in messages:
-        own = _source_of(message) if message.is_j1939 else None
-        source = default if own is None else own
+        message_source = _source_of(message) if message.is_j1939 else None
+        source = default if message_source is None else message_source
         groups.setdefault(source, _Group(source, [])).messages.append(message)
     return list(groups.values())
 
 
-def _unused(name: str, taken: Container[str]) -> str:
+def _unused(name: str, used: Container[str]) -> str:
     candidates = (name if number == 1 else f"{name}_{number}" for number in count(1))
-    return next(candidate for candidate in candidates if candidate not in taken)
+    return next(candidate for candidate in candidates if candidate not in used)
 
 
 def _name(text: str) -> str:
-    """A name for a device or a tag that is like the database's."""
+    """Convert a database name into a valid device or tag name."""
     return re.sub(r"[^\w.\-]+", "_", text).strip("_.-") or "unnamed"
 
 
@@ -182,7 +194,7 @@ FORMATS: Final = tuple(
             click.Option(
                 ["--messages"],
                 metavar="NAMES",
-                help="For CAN databases: only these messages, such as 'EEC1,ACC_*'.",
+                help="For CAN databases: import only these messages, such as 'EEC1,ACC_*'.",
             )
         ],
     )

@@ -1,4 +1,4 @@
-"""`gateway import eds FILE`: the data sheet of a CANopen node as a device map."""
+"""`gateway import eds FILE`: converts the electronic data sheet of a CANopen node into a device map."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from gateway.config.tree import FilePosition
 from gateway.core.errors import ConfigError
 from gateway.core.plugin import ImportFormat
 
-APPLICATION: Final = 0x2000  # below are the parameters of communication
+APPLICATION: Final = 0x2000  # lower indexes are communication parameters
 NAME_LENGTH_MAX: Final = 64
 _NUMBERS: Final = frozenset({"int", "uint", "float"})
 _WRITABLE: Final = frozenset({"rw", "rwr", "rww"})
@@ -31,7 +31,10 @@ _STANDARD: Final = {
 
 
 def read_eds(data: bytes, file: str, *, objects: str = "process") -> Draft:
-    """The tags have their data types, so that the map needs no data sheet. Raises `ConfigError`."""
+    """Convert an EDS file into a draft device map. Raises `ConfigError`.
+
+    The tags include their data types, so the map needs no data sheet.
+    """
     try:
         sheet = read_data_sheet(data, PurePath(file).name)
     except EdsError as error:
@@ -41,35 +44,35 @@ def read_eds(data: bytes, file: str, *, objects: str = "process") -> Draft:
     title = product if product.startswith(vendor) else f"{vendor} {product}"
     template = DraftDevice(_name(product, "canopen-node"), {}, dict(_STANDARD), title)
     draft = Draft(f"the data sheet {PurePath(file).name}", templates={template.name: template})
-    found = [one for one in sheet.objects.values() if one.index >= APPLICATION and one.is_readable]
-    chosen = [one for one in found if one.is_mappable] if objects == "process" else found
+    readable = [obj for obj in sheet.objects.values() if obj.index >= APPLICATION and obj.is_readable]
+    chosen = [obj for obj in readable if obj.is_mappable] if objects == "process" else readable
     if not chosen:
-        chosen = found
-    elif len(chosen) < len(found):
-        left_out = f"{len(found) - len(chosen)} of {len(found)} objects"
-        text = f"left out {left_out}, which no PDO can have: --objects all takes them"
+        chosen = readable
+    elif len(chosen) < len(readable):
+        left_out = f"{len(readable) - len(chosen)} of {len(readable)} objects"
+        text = f"skipped {left_out} that cannot be mapped to a PDO; use --objects all to include them"
         draft.remarks.append(Remark(FilePosition(file, 1, 1), text))
     write_only = [obj for obj in sheet.objects.values() if obj.index >= APPLICATION and not obj.is_readable]
     for obj in write_only:
-        text = f"{obj} ({obj.full_name}) is left out: AccessType=wo, so it cannot be read"
+        text = f"{obj} ({obj.full_name}) is skipped: AccessType=wo, so it cannot be read"
         draft.remarks.append(Remark(FilePosition(file, obj.line, 1), text))
-    names = Counter(_name(one.name, "") for one in chosen)
-    for one in chosen:
-        wanted = one.name if names[_name(one.name, "")] == 1 else one.full_name
-        _add(template.tags, one, wanted, _factor_text(sheet, one), draft, file)
+    names = Counter(_name(obj.name, "") for obj in chosen)
+    for entry in chosen:
+        object_name = entry.name if names[_name(entry.name, "")] == 1 else entry.full_name
+        _add(template.tags, entry, object_name, _factor_text(sheet, entry), draft, file)
     return draft
 
 
 FORMATS: Final = (
     ImportFormat(
         name="eds",
-        note="data sheet of a CANopen node, also DCF",
+        note="CANopen electronic data sheet, also DCF",
         read=read_eds,
         options=[
             click.Option(
                 ["--objects"],
                 type=click.Choice(["process", "all"]),
-                help="For eds: process data (the default), or all objects of the device.",
+                help="For eds: import process data (the default) or all objects of the device.",
             )
         ],
     ),
@@ -77,29 +80,29 @@ FORMATS: Final = (
 
 
 def _add(
-    tags: dict[str, DraftTag], one: EdsObject, called: str, factor: str, draft: Draft, file: str
+    tags: dict[str, DraftTag], obj: EdsObject, object_name: str, factor: str, draft: Draft, file: str
 ) -> None:
-    if one.data_type is None:
-        text = f"{one} ({one.full_name}) is left out: DataType={one.type_text} is none of CiA 301"
-        draft.remarks.append(Remark(FilePosition(file, one.line, 1), text))
+    if obj.data_type is None:
+        text = f"{obj} ({obj.full_name}) is skipped: DataType={obj.type_text} is not defined by CiA 301"
+        draft.remarks.append(Remark(FilePosition(file, obj.line, 1), text))
         return
-    if one.subindex == 0 and one.group and one.data_type.name == "uint8":
-        return  # the number of entries
-    keys, guesses = _keys(one, one.data_type, factor)
-    name = wanted = _name(called, f"object_{one.index:04X}_{one.subindex}")
+    if obj.subindex == 0 and obj.group and obj.data_type.name == "uint8":
+        return  # subindex 0 holds the number of entries
+    keys, guesses = _keys(obj, obj.data_type, factor)
+    name = base_name = _name(object_name, f"object_{obj.index:04X}_{obj.subindex}")
     count = 1
     while name in tags:
         count += 1
-        name = f"{wanted}_{count}"
+        name = f"{base_name}_{count}"
     tags[name] = DraftTag(name, keys, guessed=tuple(guesses))
     for guess, reason in guesses.items():
         draft.remarks.append(
-            Remark(FilePosition(file, one.line, 1), f"{name}: guessed the {guess}: {reason}")
+            Remark(FilePosition(file, obj.line, 1), f"{name}: guessed the {guess}: {reason}")
         )
 
 
 def _keys(obj: EdsObject, data_type: DataType, factor: str) -> tuple[dict[str, Any], dict[str, str]]:
-    """Return the keys of an object's tag, and what was guessed with the reason for each guess."""
+    """Return the keys of an object's tag, and the reason for each guessed property."""
     keys: dict[str, Any] = {"at": f"{obj}:{data_type.name}"}
     guesses: dict[str, str] = {}
     if _could_be_octal(obj.type_text):
@@ -109,19 +112,19 @@ def _keys(obj: EdsObject, data_type: DataType, factor: str) -> tuple[dict[str, A
     scale = (_float(factor) or 1) if data_type.kind in _NUMBERS else 1
     if scale != 1:
         keys["expr"] = f"value * {scale!r}"
-        guesses["scale"] = f"Factor={scale!r} is no key of CiA 306; it is taken as a multiplier"
+        guesses["scale"] = f"Factor={scale!r} is not a CiA 306 key; it is used as a multiplier"
     elif factor and _float(factor) != 1:
         guesses["scale"] = f"Factor={clip(factor)} cannot be applied; the tag shows the raw value"
     if not obj.is_mappable or not obj.is_writable:
         return keys, guesses
     if obj.access not in _WRITABLE:
-        guesses["access"] = f"AccessType={clip(obj.access)} is none of CiA 306; the tag is read-only"
+        guesses["access"] = f"AccessType={clip(obj.access)} is not defined by CiA 306; the tag is read-only"
         return keys, guesses
     limits = _limits(obj, data_type)
     if limits is None:
         limits = {}
         written = f"LowLimit={clip(obj.low)} and HighLimit={clip(obj.high)}"
-        guesses["limits"] = f"{written} are no range of {data_type.name}; writes have no limits"
+        guesses["limits"] = f"{written} are not a valid {data_type.name} range; writes have no limits"
     elif limits and (_could_be_octal(obj.low) or _could_be_octal(obj.high)):
         written = f"LowLimit={clip(obj.low)} and HighLimit={clip(obj.high)}"
         guesses["limits"] = f"{written} are read as decimal, but may be octal"
@@ -133,28 +136,28 @@ def _keys(obj: EdsObject, data_type: DataType, factor: str) -> tuple[dict[str, A
 
 
 def _limits(obj: EdsObject, data_type: DataType) -> dict[str, float] | None:
-    """Return `min` and `max` in raw values, or None if the file has limits that cannot be used."""
-    given = {key: text for key, text in (("min", obj.low), ("max", obj.high)) if text}
-    if not given or data_type.kind not in _NUMBERS:
+    """Return `min` and `max` as raw values, or None if the limits in the file are invalid."""
+    texts = {key: text for key, text in (("min", obj.low), ("max", obj.high)) if text}
+    if not texts or data_type.kind not in _NUMBERS:
         return {}
     if data_type.kind != "float":
-        if obj.limits is None or any(number_of(text) is None for text in given.values()):
+        if obj.limits is None or any(number_of(text) is None for text in texts.values()):
             return None
         return {"min": obj.limits[0], "max": obj.limits[1]}
-    limits = {key: number for key, text in given.items() if (number := _float(text)) is not None}
+    limits = {key: number for key, text in texts.items() if (number := _float(text)) is not None}
     is_range = limits.get("min", -math.inf) < limits.get("max", math.inf)
-    return limits if is_range and len(limits) == len(given) else None
+    return limits if is_range and len(limits) == len(texts) else None
 
 
 def _could_be_octal(text: str) -> bool:
-    """Return whether a number has a leading zero, and another value if that makes it octal."""
+    """Return whether a number has a leading zero and would have a different value if read as octal."""
     return re.fullmatch(r"[-+]?0+[1-7][0-7]+", text.partition(";")[0].strip()) is not None
 
 
 def _factor_text(sheet: DataSheet, obj: EdsObject) -> str:
-    """Return the object's `Factor`, a key that the package canopen and some vendors add."""
-    own = sheet.text(f"{obj.index:04x}sub{obj.subindex:x}", "Factor")
-    return own or sheet.text(f"{obj.index:04x}", "Factor")
+    """Return the object's `Factor`, a non-standard key used by the canopen package and some vendors."""
+    factor = sheet.text(f"{obj.index:04x}sub{obj.subindex:x}", "Factor")
+    return factor or sheet.text(f"{obj.index:04x}", "Factor")
 
 
 def _float(text: str) -> float | None:
@@ -165,7 +168,10 @@ def _float(text: str) -> float | None:
     return number if math.isfinite(number) else None
 
 
-def _name(text: str, otherwise: str) -> str:
-    """`Valve 1 % open` → `valve_1_open`."""
-    plain = unicodedata.normalize("NFKD", text).encode("ascii", "ignore").decode().lower()
-    return re.sub(r"[^a-z0-9]+", "_", plain).strip("_")[:NAME_LENGTH_MAX].strip("_") or otherwise
+def _name(text: str, default: str) -> str:
+    """Convert a name to a tag name, such as `Valve 1 % open` to `valve_1_open`.
+
+    Return `default` if it is empty.
+    """
+    ascii_text = unicodedata.normalize("NFKD", text).encode("ascii", "ignore").decode().lower()
+    return re.sub(r"[^a-z0-9]+", "_", ascii_text).strip("_")[:NAME_LENGTH_MAX].strip("_") or default

@@ -1,4 +1,4 @@
-"""The keys of a tag that decodes a signal as its database does, but without the database."""
+"""Builds the keys of a tag that decodes a database signal without needing the database."""
 
 from __future__ import annotations
 
@@ -19,18 +19,20 @@ from gateway.core.point import ValueType
 UNIT_MAX: Final = 32
 LABEL_MAX: Final = 128
 TEXT_MAX: Final = 250
-INVALID_MAX: Final = 32  # entries of a tag's `invalid`
+INVALID_MAX: Final = 32  # maximum length of a tag's `invalid` list
 NUMBER_BITS_MAX: Final = 64
 
 
 def signal_keys(message: Message, signal: Signal) -> tuple[dict[str, Any], dict[str, str]]:
-    """Return the keys of the signal's tag, and what was guessed with the reason for each guess."""
+    """Return the keys of the signal's tag, and the reason for each guessed property."""
     keys: dict[str, Any] = {"at": address_of(message, signal)}
     guesses: dict[str, str] = {}
     is_raw = signal.type is ValueType.INT and signal.scale == 1 and not signal.offset
     if is_raw and signal.length > NUMBER_BITS_MAX and signal.length % 8 == 0 and not signal.is_signed:
         keys["type"] = "bytes"
-        guesses["type"] = f"bytes, as {signal.length} bits are too many for a number; text needs type: string"
+        guesses["type"] = (
+            f"bytes, because {signal.length} bits are too many for a number; use type: string for text"
+        )
     elif signal.type is ValueType.INT:
         keys["type"] = "bool" if is_raw and signal.length == 1 and not signal.is_signed else "int"
     if signal.unit.strip():
@@ -46,14 +48,16 @@ def signal_keys(message: Message, signal: Signal) -> tuple[dict[str, Any], dict[
     as_tag = replace(
         signal, unit="", low=None, high=None, invalid=(), labels=states if message.is_j1939 else ()
     )
-    further = _reserved_keys(signal, reserved, reserve(as_tag))
-    if further is None:
-        guesses["reserved values"] = "its value table names raw values that J1939 reserves; they are bad here"
+    reserved_keys = _reserved_keys(signal, reserved, reserve(as_tag))
+    if reserved_keys is None:
+        guesses["reserved values"] = (
+            "its value table labels raw values that J1939 reserves; they make the tag bad"
+        )
     elif hidden := hidden_states(signal, kind):
         guesses["reserved values"] = (
-            f"'{clip(hidden[0])}' is outside the signal's range, so it is invalid here"
+            f"'{clip(hidden[0])}' is outside the signal's range, so it is treated as invalid"
         )
-    keys |= further or {}
+    keys |= reserved_keys or {}
     if states:
         keys["enum"] = {int(raw * signal.scale + signal.offset): text for raw, text in states}
     if message.cycle_ns:
@@ -63,19 +67,20 @@ def signal_keys(message: Message, signal: Signal) -> tuple[dict[str, Any], dict[
     return keys, guesses
 
 
-def _reserved_keys(signal: Signal, wanted: Reserved, implied: Reserved) -> dict[str, Any] | None:
-    """Return the keys that make a tag reserve the `wanted` raw values; None if no keys can.
+def _reserved_keys(signal: Signal, desired: Reserved, implied: Reserved) -> dict[str, Any] | None:
+    """Return the keys that make a tag reserve exactly the `desired` raw values, or None if that is
+    impossible.
 
-    `implied`: what the tag reserves without them.
+    `implied` are the values that the tag reserves without these keys.
     """
     named = {*signal.invalid, *dict(signal.labels)}
-    if not any(_is_reserved(raw, implied) and not _is_reserved(raw, wanted) for raw in named):
+    if not any(_is_reserved(raw, implied) and not _is_reserved(raw, desired) for raw in named):
         return _invalid(
-            {raw for raw in named if _is_reserved(raw, wanted) and not _is_reserved(raw, implied)}
+            {raw for raw in named if _is_reserved(raw, desired) and not _is_reserved(raw, implied)}
         )
-    if sum(span.stop - span.start for span, _ in wanted) > INVALID_MAX:
+    if sum(span.stop - span.start for span, _ in desired) > INVALID_MAX:
         return None
-    return {"reserved": False, **_invalid({raw for span, _ in wanted for raw in span})}
+    return {"reserved": False, **_invalid({raw for span, _ in desired for raw in span})}
 
 
 def _invalid(raws: set[int]) -> dict[str, Any]:
@@ -87,15 +92,15 @@ def _is_reserved(raw: int, reserved: Reserved) -> bool:
 
 
 def address_of(message: Message, signal: Signal) -> str:
-    """Return the tag's `at`: the signal's bits, with those of its multiplexers in front."""
+    """Return the tag's `at` address: the signal's bits, preceded by those of its multiplexers."""
     pages, below = "", signal
     for multiplexer in multiplexers_above(message, signal):
-        assert below.selection is not None  # else there is no multiplexer above it
+        assert below.selection is not None  # a signal with a multiplexer has a selection
         pages = f"{_bits(multiplexer)}={format_ranges(below.selection.ranges)}:{pages}"
         below = multiplexer
     scaled = "" if signal.scale == 1 and not signal.offset else f" ({signal.scale!r},{signal.offset!r})"
-    place = f"pgn:{message.pgn}" if message.is_j1939 else named(message.identifier)
-    return f"{place}:{pages}{_bits(signal)}{scaled}"
+    message_id = f"pgn:{message.pgn}" if message.is_j1939 else named(message.identifier)
+    return f"{message_id}:{pages}{_bits(signal)}{scaled}"
 
 
 def _bits(signal: Signal) -> str:

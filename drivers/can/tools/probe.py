@@ -1,4 +1,4 @@
-"""`gateway probe can`: who is on a bus, by what they send; with `--ask` by what they answer, too."""
+"""`gateway probe can`: discovers the nodes on a bus by listening and, with `--ask`, by sending requests."""
 
 from __future__ import annotations
 
@@ -41,25 +41,25 @@ _FUNCTIONS: Final = {number: function for function, number in node_name.FUNCTION
 
 
 class CanopenNode(msgspec.Struct):
-    """A node that sent heartbeats."""
+    """A CANopen node that has sent heartbeats."""
 
     state: State
     answers: dict[tuple[int, int], bytes] = msgspec.field(default_factory=dict)
 
 
 class Listener:
-    """Takes frames, and knows who sent them."""
+    """Collects frames and identifies the nodes that sent them."""
 
     def __init__(self) -> None:
         self.traffic: Final = Traffic(common_parameters(), by_pgn=True)
         self.names: Final[dict[int, int]] = {}  # NAMEs by address
-        self.nodes: Final[dict[int, CanopenNode]] = {}  # by number
+        self.nodes: Final[dict[int, CanopenNode]] = {}  # by node ID
         self.bus: BusReport = BusReport()
         self._sdo: SdoClient | None = None
         self._asked: int = 0
 
     def take(self, frames: Sequence[Frame]) -> None:
-        """See `TakeFrames`."""
+        """Record received frames. Implements `TakeFrames`."""
         self.traffic.take(frames)
         for identifier, data, _ in frames:
             if identifier & EXTENDED:
@@ -79,34 +79,34 @@ class Listener:
                 self.nodes[number].answers[result.index, result.subindex] = result.data
 
     async def ask(self, bus: Bus) -> None:
-        """Have everybody say who they are. Raises `LinkError`."""
+        """Request the J1939 address claims and each CANopen node's type and name. Raises `LinkError`."""
         await send(bus, (join(pgns.REQUEST, source=NULL), pgn_bytes(pgns.ADDRESS_CLAIMED), 0))
         await asyncio.sleep(ANSWER_S)
         for number in sorted(self.nodes):
-            for place in (_DEVICE_TYPE, _DEVICE_NAME):
-                await self._read(bus, number, place)
+            for entry in (_DEVICE_TYPE, _DEVICE_NAME):
+                await self._read(bus, number, entry)
 
-    async def _read(self, bus: Bus, number: int, place: tuple[int, int]) -> None:
+    async def _read(self, bus: Bus, number: int, entry: tuple[int, int]) -> None:
         self._sdo, self._asked = SdoClient(timeout_ns=SDO_TIMEOUT_NS), number
-        self._sdo.read(*place, time.monotonic_ns())
+        self._sdo.read(*entry, time.monotonic_ns())
         while self._sdo.is_busy:
             for data in self._sdo.to_send():
                 await send(bus, (network.SDO_REQUEST + number, data, 0))
             await asyncio.sleep(0.002)
             self._sdo.on_deadline(time.monotonic_ns())
 
-    # What is said
+    # Report
 
-    def report(self, heard_s: float) -> Iterator[str]:
-        """Lines for people."""
+    def report(self, elapsed_s: float) -> Iterator[str]:
+        """Yield the lines of a human-readable report."""
         traffic = self.traffic
         if self.bus.warning:
             yield self.bus.warning
         if not traffic.frames:
-            yield "nothing was heard: is the bit rate right, and does anybody send?"
+            yield "no frames received: check the bit rate and that a node is sending"
             return
-        load = f", {traffic.bits() / heard_s / self.bus.bitrate:.0%} load" if self.bus.bitrate else ""
-        yield f"{rate(traffic.frames / heard_s)} frames/s, {len(traffic.rows)} messages{load}"
+        load = f", {traffic.bits() / elapsed_s / self.bus.bitrate:.0%} load" if self.bus.bitrate else ""
+        yield f"{rate(traffic.frames / elapsed_s)} frames/s, {len(traffic.rows)} messages{load}"
         if traffic.errors:
             yield f"{traffic.errors} error frames: the bit rate or the wiring is wrong, or a node is faulty"
         rows = traffic.sorted_rows()
@@ -121,8 +121,8 @@ class Listener:
         )
         for count, bits in ((others, 11), (0 if is_j1939 else len(extended), 29)):
             if count:
-                what = "message" if count == 1 else "messages"
-                yield f"{count} {what} with {bits} bits: `gateway can sniff` shows them"
+                noun = "message" if count == 1 else "messages"
+                yield f"{count} {noun} with {bits}-bit identifiers: use `gateway can sniff` to see them"
 
     def _control_units(self) -> Iterator[str]:
         sends: dict[int, list[str]] = {address: [] for address in self.names}
@@ -139,41 +139,41 @@ class Listener:
         yield f"J1939: {counted(len(sends), 'control unit')}"
         for address, messages in sorted(sends.items()):
             name = self.names.get(address)
-            who = "has not said its NAME" if name is None else describe_name(name)
+            description = "NAME unknown" if name is None else describe_name(name)
             more = f" and {len(messages) - _NAMED_MAX} more" if len(messages) > _NAMED_MAX else ""
-            said = f"; sends {', '.join(messages[:_NAMED_MAX])}{more}" if messages else ""
-            yield f"  {address_text(address)}  {who}{said}"
+            sent = f"; sends {', '.join(messages[:_NAMED_MAX])}{more}" if messages else ""
+            yield f"  {address_text(address)}  {description}{sent}"
 
     def _canopen_nodes(self) -> Iterator[str]:
         if not self.nodes:
             return
         yield f"CANopen: {counted(len(self.nodes), 'node')}"
         for number, node in sorted(self.nodes.items()):
-            words = [node.state.word]
+            details = [node.state.word]
             if (name := node.answers.get(_DEVICE_NAME)) is not None:
-                words.append(name.decode("latin-1").rstrip("\0"))
+                details.append(name.decode("latin-1").rstrip("\0"))
             if (kind := node.answers.get(_DEVICE_TYPE)) is not None:
                 profile = int.from_bytes(kind[:2], "little")
-                words.append(
+                details.append(
                     f"CiA {profile} {_PROFILES.get(profile, '')}".rstrip() if profile else "no profile"
                 )
-            yield f"  {number:3}  {', '.join(words)}"
+            yield f"  {number:3}  {', '.join(details)}"
 
 
 def describe_name(name: int) -> str:
-    """A NAME with the fields that tell most."""
+    """Describe a NAME by its function, manufacturer and identity number."""
     function = node_name.field(name, "function")
-    what = _FUNCTIONS.get(function, f"function {function}")
-    maker, number = node_name.field(name, "manufacturer"), node_name.field(name, "identity")
-    return f"{node_name.text(name)}: {what}, manufacturer {maker}, number {number}"
+    function_name = _FUNCTIONS.get(function, f"function {function}")
+    manufacturer, number = node_name.field(name, "manufacturer"), node_name.field(name, "identity")
+    return f"{node_name.text(name)}: {function_name}, manufacturer {manufacturer}, number {number}"
 
 
 async def probe(link: CanLink, *, is_asking: bool, for_s: float) -> int:
-    """Listen, and say who was there; returns the exit code. Raises `LinkError`."""
+    """Listen to the bus, print the nodes found and return the exit code. Raises `LinkError`."""
     listener = Listener()
-    began_s = time.monotonic()
+    started_s = time.monotonic()
     await until_told(_listen(link, listener, is_asking=is_asking, for_s=for_s), for_s=None)
-    for line in listener.report(time.monotonic() - began_s):
+    for line in listener.report(time.monotonic() - started_s):
         echo(line)
     return 0 if listener.traffic.frames else 1
 

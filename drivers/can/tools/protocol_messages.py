@@ -1,4 +1,4 @@
-"""Messages by which J1939 itself works, in words: no database has them."""
+"""Human-readable decoders for J1939's own protocol messages, which databases do not define."""
 
 from __future__ import annotations
 
@@ -52,4 +52,4 @@ MESSAGES: Final[dict[int, tuple[str, Texts]]] = {
     pgns.COMPONENT: ("Component", _text),
     pgns.VEHICLE: ("Vehicle", _text),
 }
-"""By PGN: a name, and what its data says."""
+"""The display name and decoder of each protocol message, by PGN."""

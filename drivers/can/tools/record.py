@@ -1,4 +1,4 @@
-"""`gateway can record` and `gateway can convert`."""
+"""The commands `gateway can record` and `gateway can convert`."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from gateway.core.figures import duration
 from gateway.disk.durable import sync_file
 from gateway.terminal.text import echo
 
-FLUSH_S: Final = 1.0  # so much is lost at most where the power fails
+FLUSH_S: Final = 1.0  # at most this much is lost on power failure
 
 
 async def record(link: CanLink, path: Path, *, zone: datetime.tzinfo, for_s: float | None) -> int:
-    """Write everything that is heard to a new file; returns the exit code. Raises `GatewayError`."""
+    """Record all received frames to a new file and return the exit code. Raises `GatewayError`."""
     local = "" if path.suffix.lower() == ".log" else zone_text(zone, datetime.datetime.now(zone))
     recorder = _Recorder(open_writer(path, zone), path, link.channel, local)
     try:
@@ -45,7 +45,7 @@ class _Recorder:
         self._began_s: float | None = None  # None until the bus is open
 
     async def run(self, link: CanLink, for_s: float | None) -> None:
-        """Until cancelled. Raises `LinkError`, and `GatewayError` where the disk takes nothing."""
+        """Record until cancelled. Raises `LinkError`, or `GatewayError` if writing fails."""
         async with listening(link, self._take) as bus:
             self._began_s = time.monotonic()
             end = "" if for_s is None else f" or {for_s:g} s"
@@ -68,7 +68,7 @@ class _Recorder:
         self.count += len(frames)
 
     async def _flush(self) -> None:
-        """On the disk, not only in the computer's memory. Frames go on coming meanwhile."""
+        """Flush and sync the file to disk. Frames continue to be received in the meantime."""
         try:
             self._writer.flush()
             await asyncio.to_thread(_sync, self._path)
@@ -76,7 +76,7 @@ class _Recorder:
             self._failure = error
 
     def finish(self) -> None:
-        """Close the file, and say what is in it. Raises `GatewayError` if the disk did not take its end."""
+        """Close the file and print a summary. Raises `GatewayError` if the final write fails."""
         try:
             self._writer.close()
         except OSError as error:
@@ -85,9 +85,9 @@ class _Recorder:
         if self._began_s is None:
             self._path.unlink()
             return
-        took = duration(time.monotonic() - self._began_s)
+        elapsed = duration(time.monotonic() - self._began_s)
         lost = f"; {self.lost} frames were lost before they could be read" if self.lost else ""
-        echo(f"{self._path}: {self.count} frames in {took}{lost}")
+        echo(f"{self._path}: {self.count} frames in {elapsed}{lost}")
 
 
 def _sync(path: Path) -> None:
@@ -96,13 +96,13 @@ def _sync(path: Path) -> None:
 
 
 def convert(source: Path, target: Path, *, zone: datetime.tzinfo, to_zone: datetime.tzinfo) -> int:
-    """Write a recording in another format; returns the exit code. Raises `GatewayError`."""
+    """Convert a recording to another format and return the exit code. Raises `GatewayError`."""
     recording = Recording(source, zone)
     writer = open_writer(target, to_zone)
     count = 0
     try:
-        for one in recording:
-            writer.write(one)
+        for recorded in recording:
+            writer.write(recorded)
             count += 1
         writer.close()
     except OSError as error:
@@ -110,21 +110,21 @@ def convert(source: Path, target: Path, *, zone: datetime.tzinfo, to_zone: datet
     notes, now = recording.notes, datetime.datetime.now(zone)
     echo(f"{target}: {count} frames")
     if notes.uses_zone:
-        echo(f"{source} has local times without their zone: {zone_text(zone, now)} was taken, see --zone")
+        echo(f"{source} has local times without a time zone: assuming {zone_text(zone, now)}, see --zone")
     if not notes.has_date:
-        echo(f"{source} does not say when it was recorded: its times begin at 0")
+        echo(f"{source} has no start time: its timestamps begin at 0")
     say_unreadable(notes)
     return 0
 
 
 def say_unreadable(notes: ReaderNotes) -> None:
-    """What of a file could not be read."""
+    """Print the unreadable entries of a file to standard error."""
     for line in notes.examples:
         echo(line, err=True)
     if notes.unreadable > len(notes.examples):
-        echo(f"{notes.file}: {notes.unreadable} lines in all could not be read", err=True)
+        echo(f"{notes.file}: {notes.unreadable} lines in total could not be read", err=True)
 
 
 def zone_text(zone: datetime.tzinfo, moment: datetime.datetime) -> str:
-    """`Europe/Berlin`, `UTC`, or what this computer's zone is called."""
-    return getattr(zone, "key", None) or zone.tzname(moment) or "that of this computer"
+    """Return the display name of a time zone, such as `Europe/Berlin`, `UTC` or the local abbreviation."""
+    return getattr(zone, "key", None) or zone.tzname(moment) or "the local time zone"

@@ -1,4 +1,4 @@
-"""`gateway can replay`: frames of a recording go to a bus, with their gaps in time."""
+"""`gateway can replay`: sends the frames of a recording to a bus with their original timing."""
 
 from __future__ import annotations
 
@@ -18,21 +18,24 @@ from gateway.core.figures import duration
 from gateway.terminal.text import echo
 
 _AT_ONCE_MAX: Final = 64
-"""Frames in one turn, so that the bus is looked after in between."""
+"""The number of frames sent at full speed before yielding to the event loop."""
 _LATE_NS: Final = 1_000_000_000
 _GIVEN_S: Final = 0.02
-_LEAVE_S: Final = 0.1  # for the last frame: adapters do not tell when they have sent it
+_LEAVE_S: Final = 0.1  # wait for the last frame: adapters do not confirm transmission
 
 
 class Replay:
-    """One recording on its way to a bus."""
+    """The replay of one recording on a bus."""
 
     def __init__(
         self, path: Path, *, zone: datetime.tzinfo, speed: float | None, channel: str | None
     ) -> None:
-        """`speed`: 1 is as recorded, None as fast as possible. `channel`: None is that of the first frame."""
+        """`speed` is a factor (1 is real time), or None for maximum speed.
+
+        `channel` defaults to that of the first frame.
+        """
         self.sent: int = 0
-        self.left_out: dict[str, int] = {}  # frames of other channels
+        self.left_out: dict[str, int] = {}  # skipped frames, by channel
         self.late_ns: int = 0
         self._recording: Final = Recording(path, zone)
         self._zone: Final = zone
@@ -40,30 +43,30 @@ class Replay:
         self._channel: str | None = channel
 
     async def run(self, link: CanLink) -> None:
-        """Send all frames. Raises `GatewayError`, `LinkError`."""
+        """Send all frames. Raises `GatewayError` or `LinkError`."""
         async with listening(link, _ignored) as bus:
-            began_ns, first_ns = time.monotonic_ns(), 0
+            started_ns, first_ns = time.monotonic_ns(), 0
             for frame in self._frames():
                 if not self.sent:
                     first_ns = frame[2]
                     self._say_start(link, first_ns)
                 if self._speed is not None:
-                    await self._wait(began_ns + int((frame[2] - first_ns) / self._speed))
+                    await self._wait(started_ns + int((frame[2] - first_ns) / self._speed))
                 elif not self.sent % _AT_ONCE_MAX:
                     await asyncio.sleep(0)
                 await send(bus, frame)
                 self.sent += 1
-            while any(level.depth for level in bus.levels()):  # noqa: ASYNC110 - nobody tells it
+            while any(level.depth for level in bus.levels()):  # noqa: ASYNC110 - no event to await
                 await asyncio.sleep(_GIVEN_S)
             await asyncio.sleep(_LEAVE_S)
 
-    def say_end(self, took_s: float) -> None:
-        """What became of it."""
-        echo(f"{self._recording.notes.file}: {self.sent} frames sent in {duration(took_s)}")
+    def say_end(self, elapsed_s: float) -> None:
+        """Print a summary of the replay."""
+        echo(f"{self._recording.notes.file}: {self.sent} frames sent in {duration(elapsed_s)}")
         if self.late_ns > _LATE_NS:
-            echo(f"the bus is too slow for it: some frames were {duration(self.late_ns / 1e9)} late")
+            echo(f"the bus is too slow: some frames were {duration(self.late_ns / 1e9)} late")
         for channel, count in self.left_out.items():
-            echo(f"{count} frames of channel {channel} were left out: --channel {channel} replays them")
+            echo(f"{count} frames of channel {channel} were skipped: use --channel {channel} to replay them")
         say_unreadable(self._recording.notes)
 
     def _frames(self) -> Iterator[Frame]:
@@ -72,7 +75,7 @@ class Replay:
                 self._channel = channel
             if channel != self._channel:
                 self.left_out[channel] = self.left_out.get(channel, 0) + 1
-            elif not frame[0] & ERROR:  # nobody can send it
+            elif not frame[0] & ERROR:  # error frames cannot be sent
                 yield frame
 
     async def _wait(self, due_ns: int) -> None:
@@ -92,15 +95,18 @@ class Replay:
         echo(f"replaying {notes.file} ({self._recording.format}{since}) to {link.peer()}")
 
 
-async def replay(link: CanLink, one: Replay, *, for_s: float | None) -> int:
-    """Until its end, Ctrl-C, or for so long; returns the exit code. Raises `GatewayError`, `LinkError`."""
-    began_s = time.monotonic()
+async def replay(link: CanLink, player: Replay, *, for_s: float | None) -> int:
+    """Replay until the end, Ctrl-C or `for_s` seconds, and return the exit code.
+
+    Raises `GatewayError` or `LinkError`.
+    """
+    started_s = time.monotonic()
     try:
-        await until_told(one.run(link), for_s=for_s)
+        await until_told(player.run(link), for_s=for_s)
     finally:
-        one.say_end(time.monotonic() - began_s)
+        player.say_end(time.monotonic() - started_s)
     return 0
 
 
 def _ignored(_frames: Sequence[Frame]) -> None:
-    """Nobody wants what comes; only a failure of the bus."""
+    """Discard received frames. The bus is read only to detect failures."""

@@ -21,7 +21,7 @@ HELP: Final = "fault SPN FMI · clear · quit"
 
 
 class SimulatedDevice(Protocol):
-    """What the simulation needs of a device. Times are monotonic."""
+    """The interface of a simulated device. Times are monotonic."""
 
     def start(self, now_ns: int) -> list[Frame]: ...
 
@@ -33,26 +33,26 @@ class SimulatedDevice(Protocol):
 
 
 class Simulation:
-    """Devices on one bus."""
+    """Runs simulated devices on one bus."""
 
     def __init__(self, devices: Sequence[SimulatedDevice], move: Callable[[int], None]) -> None:
-        """`move`: time goes on; it gets the monotonic time since the start."""
+        """`move` advances the simulated process. It is called with the nanoseconds since the start."""
         self.sent: int = 0
-        self.not_sent: int = 0  # the bus had no room
+        self.not_sent: int = 0  # frames dropped because the transmit queue was full
         self._devices: Final = devices
         self._move: Final = move
         self._bus: Bus | None = None
 
     async def run(self, link: CanLink, ready: Callable[[], None]) -> None:
-        """Until cancelled. Raises `LinkError`."""
+        """Run until cancelled. Raises `LinkError`."""
         async with listening(link, self._take) as self._bus:
-            began_ns = time.monotonic_ns()
+            started_ns = time.monotonic_ns()
             for device in self._devices:
-                self._send(device.start(began_ns))
+                self._send(device.start(started_ns))
             ready()
             while True:
                 now_ns = time.monotonic_ns()
-                self._move(now_ns - began_ns)
+                self._move(now_ns - started_ns)
                 for device in self._devices:
                     if now_ns >= device.deadline_ns():
                         self._send(device.on_deadline(now_ns))
@@ -66,7 +66,7 @@ class Simulation:
                 self._send(device.receive(frame, now_ns))
 
     def _send(self, frames: Sequence[Frame]) -> None:
-        assert self._bus is not None  # it is open while there is something to send
+        assert self._bus is not None  # only called while the bus is open
         for frame in frames:
             if self._bus.send(frame):
                 self.sent += 1
@@ -75,9 +75,9 @@ class Simulation:
 
 
 async def simulate(link: CanLink, *, nodes: Sequence[int], seed: int, for_s: float | None) -> int:
-    """Until Ctrl-C, `quit`, or for so long; returns the exit code. Raises `LinkError`.
+    """Simulate until Ctrl-C, `quit` or `for_s` seconds, and return the exit code. Raises `LinkError`.
 
-    `nodes`: numbers of CANopen drives beside the truck.
+    `nodes` are the node IDs of CANopen drives to simulate in addition to the truck.
     """
     truck = Truck(seed=seed)
     drives = []
@@ -92,18 +92,18 @@ async def simulate(link: CanLink, *, nodes: Sequence[int], seed: int, for_s: flo
     await until_told(work, for_s=for_s)
     say(f"{simulation.sent} frames sent")
     if simulation.not_sent:
-        say(f"{simulation.not_sent} frames found no room on the bus")
+        say(f"{simulation.not_sent} frames dropped: transmit queue full")
     return 0
 
 
 def execute(line: str, engine: ControlUnit, stop: Callable[[], object]) -> None:
-    """One line of standard input."""
+    """Execute one command line from standard input."""
     match line.split():
         case ["quit"]:
             stop()
         case ["clear"]:
             engine.clear()
-            say("all faults are gone")
+            say("all faults cleared")
         case ["fault", spn, fmi] if (
             spn.isdecimal() and fmi.isdecimal() and int(spn) < 1 << 19 and int(fmi) < 32
         ):

@@ -1,4 +1,4 @@
-"""The J1939 devices of a simulated site, behind a serial adapter (slcan) that is reached over TCP."""
+"""The J1939 devices of a simulated site, served as an slcan serial adapter over TCP."""
 
 from __future__ import annotations
 
@@ -28,21 +28,21 @@ class _Parameter(NamedTuple):
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
-    """A `SiteSimulator`, for tags with `at: "spn:…"` on links with `channel: socket://…`."""
+    """Simulate the `at: "spn:…"` tags of links with `channel: socket://…`. Implements `SiteSimulator`."""
     async with asyncio.TaskGroup() as group:
         for link, model in plant.links(CanLink):
             group.create_task(_serve(plant, urlsplit(model.channel).netloc, plant.site.devices_of(link.name)))
 
 
 async def _serve(plant: SimulatedSite, address: str, devices: list[DeviceSpec]) -> None:
-    """Each message is sent once a step."""
-    messages = [(device, *one) for device in devices for one in _messages(device).items()]
+    """Serve one link, sending each message once per simulation step."""
+    messages = [(device, *entry) for device in devices for entry in _messages(device).items()]
     listeners: set[asyncio.StreamWriter] = set()
     host, _, port = address.rpartition(":")
     server = await asyncio.start_server(partial(_adapter, listeners), host, int(port))
     try:
         while True:
-            lines = b"".join([_line(plant, *one) for one in messages])
+            lines = b"".join([_line(plant, *entry) for entry in messages])
             for listener in listeners:
                 listener.write(lines)
             await asyncio.sleep(plant.step_ns / 1e9)
@@ -55,7 +55,7 @@ async def _serve(plant: SimulatedSite, address: str, devices: list[DeviceSpec]) 
 async def _adapter(
     listeners: set[asyncio.StreamWriter], reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
-    """Commands such as the bit rate change nothing here."""
+    """Handle one client connection, ignoring slcan commands such as setting the bit rate."""
     listeners.add(writer)
     try:
         with contextlib.suppress(ConnectionError):
@@ -67,21 +67,21 @@ async def _adapter(
 
 
 def _messages(device: DeviceSpec) -> dict[Message, list[_Parameter]]:
-    found: defaultdict[Message, list[_Parameter]] = defaultdict(list)
+    parameters: defaultdict[Message, list[_Parameter]] = defaultdict(list)
     for tag in device.tags.values():
-        if isinstance(tag.model, CanTag) and isinstance(place := tag.model.at.place, ParameterAddress):
-            message, signal = common_parameters().by_spn[place.spn]
+        if isinstance(tag.model, CanTag) and isinstance(address := tag.model.at.place, ParameterAddress):
+            message, signal = common_parameters().by_spn[address.spn]
             motion = motion_of(tag.point, ValueLimits(), seed=0, start_ns=0)
-            found[message].append(_Parameter(tag.point.name, signal, motion))
-    return found
+            parameters[message].append(_Parameter(tag.point.name, signal, motion))
+    return parameters
 
 
 def _line(plant: SimulatedSite, device: DeviceSpec, message: Message, parameters: list[_Parameter]) -> bytes:
-    """The message as it is now, as the adapter writes a frame with 29 bits."""
+    """Return the message with its current values as an slcan line for a 29-bit frame."""
     assert isinstance(device.model, CanDevice)
-    values = {one.signal.name: one.motion(plant.second()) for one in parameters}
-    for one in parameters:
-        plant.witness.shows(one.tag, values[one.signal.name], resolution=one.signal.scale)
+    values = {parameter.signal.name: parameter.motion(plant.second()) for parameter in parameters}
+    for parameter in parameters:
+        plant.witness.shows(parameter.tag, values[parameter.signal.name], resolution=parameter.signal.scale)
     identifier = join(message.pgn, source=device.model.source or 0) & EXTENDED_MASK
     data = compose(message, values, None)
     return f"T{identifier:08X}{len(data):X}{data.hex().upper()}\r".encode()

@@ -1,4 +1,4 @@
-"""An engine and a transmission that work, with faults that come and go."""
+"""A simulated engine and transmission with a duty cycle and intermittent faults."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from drivers.can.tools.control_unit import ControlUnit
 from drivers.can.wire.j1939 import name as node_name
 from drivers.can.wire.j1939.identifier import COMPONENT, SOFTWARE, VEHICLE
 
-ENGINE: Final = 0x00  # usual addresses: J1939 appendix B
+ENGINE: Final = 0x00  # preferred addresses from J1939 appendix B
 TRANSMISSION: Final = 0x03
 
 IDLE_RPM: Final = 800.0
@@ -21,25 +21,27 @@ WORK_CYCLE_S: Final = 60.0
 FAULT_EVERY_S: Final = 40.0
 FAULT_FOR_S: Final = 15.0
 FAULTS: Final = ((110, 0), (100, 1), (168, 18), (97, 3))
-"""SPN and FMI: coolant too hot, oil pressure too low, battery low, water in the fuel: voltage too high."""
+"""The simulated faults as (SPN, FMI): coolant temperature high, oil pressure low, battery voltage low,
+water-in-fuel sensor voltage high.
+"""
 
 SPEED_CONTROL: Final = 0x000000
-"""TSC1, by which others set the speed of the engine: mode in bits 0 and 1, speed from bit 8."""
-_IS_SPEED: Final = 1  # mode
-_CONTROL_FOR_NS: Final = 5_000_000_000  # then the engine goes back to its own speed
+"""The PGN of TSC1, which sets the engine speed: control mode in bits 0 and 1, speed from bit 8."""
+_IS_SPEED: Final = 1  # speed control mode
+_CONTROL_FOR_NS: Final = 5_000_000_000  # after this, the engine returns to its duty cycle
 _GEAR_RPM: Final = 1200.0
 
 
 class Truck:
-    """What the engine and the transmission measure, as a function of time."""
+    """A model of the engine's and transmission's measurements over time."""
 
     def __init__(self, *, seed: int) -> None:
-        self._random: Final = random.Random(seed)  # noqa: S311 - the same truck each time
+        self._random: Final = random.Random(seed)  # noqa: S311 - reproducible simulation
         self._now_s: float = 0.0
         self._hours: float = 1234.5
         self._fuel_l: float = 18_650.0
         self._speed_rpm: float = IDLE_RPM
-        self._wanted: tuple[float, int] | None = None  # by a command: speed, until when
+        self._wanted: tuple[float, int] | None = None  # commanded speed and its expiry time
         self._next_fault_s: float = FAULT_EVERY_S / 2
         self._fault_ends_s: float = math.inf
         messages = common_parameters().by_name
@@ -89,17 +91,17 @@ class Truck:
 
     @property
     def units(self) -> tuple[ControlUnit, ControlUnit]:
-        """Both control units."""
+        """The engine and transmission control units."""
         return self.engine, self.transmission
 
     def move(self, now_ns: int) -> None:
-        """Time has passed. `now_ns`: monotonic, from 0 at the start."""
+        """Advance the model to `now_ns`, the monotonic time since the start."""
         now_s = now_ns / 1e9
         passed_s, self._now_s = now_s - self._now_s, now_s
         if self._wanted is not None and now_ns > self._wanted[1]:
             self._wanted = None
-        wanted = self._wanted[0] if self._wanted else self._own_speed()
-        self._speed_rpm += (wanted - self._speed_rpm) * min(passed_s * 2, 1)
+        target_rpm = self._wanted[0] if self._wanted else self._own_speed()
+        self._speed_rpm += (target_rpm - self._speed_rpm) * min(passed_s * 2, 1)
         self._hours += passed_s / 3600
         self._fuel_l += self._fuel_rate() * passed_s / 3600
         if now_s >= self._next_fault_s:

@@ -1,4 +1,4 @@
-"""`gateway can sniff`: what is on a bus, as a live table; in a pipe as lines at the end."""
+"""`gateway can sniff`: shows bus traffic as a live table, or as lines at the end if the output is piped."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _ALL_LINES: Final = 100_000
 
 
 def database_of(files: Sequence[Path], *, is_j1939: bool) -> Database:
-    """The messages of these files, and on J1939 the common ones. Raises `ConfigError`."""
+    """Load these database files, adding the built-in messages for J1939. Raises `ConfigError`."""
     from drivers.can.database.load import load_databases
     from drivers.can.j1939.parameters import common_parameters
 
@@ -39,7 +39,7 @@ def database_of(files: Sequence[Path], *, is_j1939: bool) -> Database:
 
 
 async def sniff(link: CanLink, traffic: Traffic, *, for_s: float | None) -> int:
-    """Until Ctrl-C, or for so long; returns the exit code. Raises `LinkError`."""
+    """Show the traffic until Ctrl-C or `for_s` seconds, and return the exit code. Raises `LinkError`."""
     console = Console()
     table = _table(traffic, link.peer(), console)
     if _is_live(console):
@@ -52,16 +52,16 @@ async def sniff(link: CanLink, traffic: Traffic, *, for_s: float | None) -> int:
 
 
 def sniff_recording(path: Path, traffic: Traffic) -> int:
-    """What is in a recording; returns the exit code. Raises `GatewayError`."""
+    """Show the traffic in a recording and return the exit code. Raises `GatewayError`."""
     recording = Recording(path, datetime.UTC)
     console = Console()
     table = _table(traffic, path.name, console)
     last_ns = 0
-    for one in recording:
-        traffic.take((one.frame,))
+    for recorded in recording:
+        traffic.take((recorded.frame,))
         if not last_ns:
-            table.tick(one.frame[2])
-        last_ns = one.frame[2]
+            table.tick(recorded.frame[2])
+        last_ns = recorded.frame[2]
     table.tick(last_ns)
     _show_all(traffic, table, console)
     say_unreadable(recording.notes)
@@ -80,9 +80,11 @@ def _is_live(console: Console) -> bool:
 
 
 def _show_all(traffic: Traffic, table: TrafficTable, console: Console) -> None:
-    """Everything once more, to stay on the terminal; in a pipe lines with tabs."""
+    """Print the complete table so that it stays on the terminal, or tab-separated lines if the output is
+    piped.
+    """
     if traffic.frames and not traffic.rows:
-        echo(f"none of the {traffic.frames} frames is one that --only names", err=True)
+        echo(f"none of the {traffic.frames} frames matches --only", err=True)
     if not _is_live(console):
         for text in plain_lines(traffic):
             echo(text)
@@ -104,14 +106,14 @@ async def _run(link: CanLink, traffic: Traffic, table: TrafficTable, live: Live 
 
 
 def plain_lines(traffic: Traffic) -> list[str]:
-    """A line for each message, with tabs between: what was last, and how often it came."""
+    """Return a tab-separated line for each message, with its count, rate and latest data."""
     titles = ("identifier", "from", "message", "frames", "per_s", "data", "values")
     lines = ["\t".join(titles)]
     for row in traffic.sorted_rows():
-        place, source = place_of(row.identifier, by_pgn=traffic.by_pgn)
+        label, source = place_of(row.identifier, by_pgn=traffic.by_pgn)
         per_s = f"{1e9 / row.interval_ns:.3g}" if row.interval_ns > 0 else ""
         values = ", ".join(f"{name} {value}" for name, value in row.values(row.data))
         lines.append(
-            "\t".join((place, source, row.name, str(row.count), per_s, row.data.hex(" ").upper(), values))
+            "\t".join((label, source, row.name, str(row.count), per_s, row.data.hex(" ").upper(), values))
         )
     return lines

@@ -1,4 +1,4 @@
-"""What is on a bus: each message with its rate, its last data, and which bytes change."""
+"""Bus traffic statistics: each message's rate, latest data and changing bytes."""
 
 from __future__ import annotations
 
@@ -18,32 +18,32 @@ from drivers.can.wire.j1939.receiving import Message as LongMessage
 from drivers.can.wire.j1939.transport import PGNS as TRANSPORT_PGNS
 from drivers.can.wire.j1939.transport import Transport
 
-# Limit (CAN): Identifiers in the traffic table of the command line.
+# Limit (CAN): Identifiers in the command-line traffic table.
 # Beyond: Frames with other identifiers are only counted.
 ROWS_MAX: Final = 5_000
-"""Messages that are told apart. A bus has some hundred; a node that sends nonsense could name 2²⁹."""
-GONE_AFTER: Final = 4  # intervals without a frame, and a second
-_SMOOTHED_OVER: Final = 8  # intervals
+"""The maximum number of distinct messages. A bus has a few hundred, but a faulty node could send 2²⁹."""
+GONE_AFTER: Final = 4  # a message has stopped after this many intervals plus one second
+_SMOOTHED_OVER: Final = 8  # number of intervals in the moving average
 _EXTENDED_BIT: Final = EXTENDED.bit_length() - 1
 
 Decoded = Iterator[tuple[str, str]]
 
 
 class Row(msgspec.Struct):
-    """One message. Times are those of its frames."""
+    """The statistics of one message. Times are frame timestamps."""
 
     identifier: int
-    name: str  # in the database; empty if it is not there
+    name: str  # name in the database, or empty
     values: Callable[[bytes], Decoded]
     data: bytes = b""
     count: int = 0
     first_ns: int = 0
     last_ns: int = 0
     interval_ns: float = 0.0  # smoothed
-    changed_ns: list[int] = msgspec.field(default_factory=list)  # for each byte; 0: it never did
+    changed_ns: list[int] = msgspec.field(default_factory=list)  # time of each byte's last change; 0 if never
 
     def take(self, data: bytes, time_ns: int) -> None:
-        """A frame of this message."""
+        """Record a frame of this message."""
         self.count += 1
         if self.count == 1:
             self.first_ns = time_ns
@@ -64,36 +64,39 @@ class Row(msgspec.Struct):
                 changed[index] = time_ns
 
     def is_gone(self, now_ns: int) -> bool:
-        """Whether it came regularly, and does not any more."""
+        """Return whether the message was periodic and has stopped."""
         return self.count > 1 and now_ns - self.last_ns > GONE_AFTER * self.interval_ns + 1_000_000_000
 
 
 class Traffic:
-    """Takes frames, and has a row for each message."""
+    """Collects frames into one row per message."""
 
     def __init__(self, database: Database, *, by_pgn: bool, only: Sequence[str] = ()) -> None:
-        """`by_pgn`: J1939, where source and PGN tell messages apart. `only`: patterns of what is shown."""
+        """`by_pgn` groups messages by J1939 source and PGN.
+
+        `only` holds glob patterns of the messages to show.
+        """
         self.by_pgn: Final = by_pgn
         self.rows: Final[dict[int, Row]] = {}
         self.frames: int = 0
         self.octets: int = 0
-        self.extended: int = 0  # frames with 29 bits
+        self.extended: int = 0  # frames with 29-bit identifiers
         self.errors: int = 0
-        self.left_out: int = 0  # frames of further messages than there is room for
+        self.left_out: int = 0  # frames of messages beyond ROWS_MAX
         self._database: Final = database
         self._only: Final = tuple(pattern.lower() for pattern in only)
         self._by_identifier: Final[dict[int, Row | None]] = {}
-        self._transport: Final = Transport()  # it has no address, so it only listens
+        self._transport: Final = Transport()  # has no address, so it only listens
 
     def take(self, frames: Iterable[Frame]) -> None:
-        """Frames in the order in which they came."""
-        known = self._by_identifier
+        """Record frames, which must be in order of arrival."""
+        rows = self._by_identifier
         for identifier, data, time_ns in frames:
             self.frames += 1
             self.octets += len(data)
             self.extended += identifier >> _EXTENDED_BIT & 1
             key = identifier & MESSAGE_MASK
-            row = known.get(key, self)
+            row = rows.get(key, self)
             if row is self:
                 row = self._row(key)
             if isinstance(row, Row):
@@ -102,12 +105,12 @@ class Traffic:
                 self._take_packet(key, data, time_ns)
 
     def bits(self) -> int:
-        """About how many bits all frames had on the wire."""
-        heads = self.extended * EXTENDED_BITS + (self.frames - self.extended) * STANDARD_BITS
-        return int(STUFFING * (heads + 8 * self.octets))
+        """Estimate the total number of bits that the frames took on the wire."""
+        overhead = self.extended * EXTENDED_BITS + (self.frames - self.extended) * STANDARD_BITS
+        return int(STUFFING * (overhead + 8 * self.octets))
 
     def _take_packet(self, identifier: int, data: bytes, time_ns: int) -> None:
-        """A part of a long message, which has a row of its own once it is whole."""
+        """Handle a transport protocol packet. The reassembled message gets its own row."""
         if self._transport.deadline_ns() is not None:
             self._transport.on_deadline(time_ns)
         for message in self._transport.receive(split(identifier), data, time_ns, time_ns):
@@ -118,7 +121,7 @@ class Traffic:
                     row.take(message.data, time_ns)
 
     def sorted_rows(self) -> list[Row]:
-        """In the order of identifiers; on J1939 by source, then PGN."""
+        """Return the rows sorted by identifier, or by source and PGN on J1939."""
         if self.by_pgn:
             return sorted(self.rows.values(), key=lambda row: _j1939_key(row.identifier))
         return sorted(self.rows.values(), key=lambda row: (row.identifier & EXTENDED, row.identifier))
@@ -143,7 +146,7 @@ class Traffic:
         return row
 
     def _described(self, key: int, *, is_j1939: bool) -> tuple[str, Callable[[bytes], Decoded]]:
-        """Its name, and what makes texts of its data."""
+        """Return a message's name and the function that formats its values."""
         if is_j1939:
             pgn = split(key).pgn
             message = self._database.by_pgn.get(pgn)
@@ -166,13 +169,15 @@ class Traffic:
 
 
 def _j1939_key(identifier: int) -> int:
-    """Source, PGN and destination: the priority does not tell messages apart."""
+    """Return a key made of source, PGN and destination. The priority does not distinguish messages."""
     header = split(identifier)
     return header.source << 32 | header.pgn << 8 | header.destination
 
 
 def place_of(identifier: int, *, by_pgn: bool) -> tuple[str, str]:
-    """What names a message, and on J1939 who sends it and to whom."""
+    """Return the display texts for a message's identifier or PGN and, on J1939, its source
+    and destination.
+    """
     if not by_pgn or not identifier & EXTENDED:
         return named(identifier), ""
     header = split(identifier)
@@ -185,7 +190,7 @@ def _nothing(_data: bytes) -> Decoded:
 
 
 def value_texts(message: Message) -> Callable[[bytes], Decoded]:
-    """Signals with their values, for people. What the sender does not have is left out."""
+    """Return a function that yields each signal's name and formatted value, skipping unavailable signals."""
     decode = compile_decoder(message, [signal.name for signal in message.signals])
     labels = [dict(signal.labels) for signal in message.signals]
 
@@ -198,7 +203,7 @@ def value_texts(message: Message) -> Callable[[bytes], Decoded]:
             if not isinstance(value, int | float):
                 yield signal.name, str(value)
                 continue
-            # The value table is that of raw values.
+            # The value table is keyed by raw value.
             label = (
                 labels[index].get(round((value - signal.offset) / signal.scale)) if labels[index] else None
             )
@@ -209,5 +214,5 @@ def value_texts(message: Message) -> Callable[[bytes], Decoded]:
 
 
 def value_text(value: float) -> str:
-    """A number without the digits that only rounding made."""
+    """Format a number without floating-point noise."""
     return str(int(value)) if value % 1 == 0 else f"{value:.6g}"

@@ -1,4 +1,4 @@
-"""The live table of `gateway can sniff`: a line for each message, changing bytes marked."""
+"""The live table of `gateway can sniff`, with one row per message and changing bytes highlighted."""
 
 from __future__ import annotations
 
@@ -12,31 +12,31 @@ from drivers.can.tools.traffic import Row, Traffic, place_of
 from gateway.core.figures import count, duration, rate
 
 CHANGE_SHOWN_NS: Final = 700_000_000
-DATA_BYTES_SHOWN: Final = 8  # of longer ones the beginning; more where there is room for all
-_VALUES_MIN: Final = 24  # cells, below which values are left out
+DATA_BYTES_SHOWN: Final = 8  # longer messages are truncated
+_VALUES_MIN: Final = 24  # values are omitted if fewer columns are left
 
 _CHANGED: Final = "bold bright_cyan"
 _STILL: Final = "dim"
 
 
 class TrafficTable:
-    """Prints itself with rich at any size."""
+    """A rich renderable that fits the traffic table to the terminal size."""
 
     def __init__(self, traffic: Traffic, *, title: str) -> None:
         self._traffic: Final = traffic
         self._title: Final = title
         self._dots, self._arrow = "…", "→"
-        self.lost: int = 0  # frames that never came here
-        self.warning: str = ""  # what is wrong with the bus
+        self.lost: int = 0  # frames dropped before they were read
+        self.warning: str = ""  # current problem with the bus
         self.bitrate: int = 0  # 0: unknown
         self.now_ns: int = 0
         self.since_ns: int = 0
-        self._counted: tuple[int, int, int] = (0, 0, 0)  # at this time, so many frames and bits
+        self._counted: tuple[int, int, int] = (0, 0, 0)  # (time, frames, bits) at the last rate sample
         self._rate: float = 0.0
         self._bits_rate: float = 0.0
 
     def tick(self, now_ns: int) -> None:
-        """Time goes on. `now_ns`: the clock of the frames."""
+        """Advance to `now_ns`, on the clock of the frame timestamps, and update the rates."""
         self.now_ns = now_ns
         self.since_ns = self.since_ns or now_ns
         then_ns, frames, bits = self._counted
@@ -47,7 +47,7 @@ class TrafficTable:
             self._counted = (now_ns, self._traffic.frames, self._traffic.bits())
 
     def for_ascii(self) -> None:
-        """The terminal has no other characters."""
+        """Use only ASCII characters, for terminals without Unicode."""
         self._dots, self._arrow = "~", ">"
 
     # Drawing
@@ -57,30 +57,30 @@ class TrafficTable:
         yield from self.lines(width=options.max_width, height=height)
 
     def lines(self, *, width: int, height: int) -> list[Text]:
-        """At most `height` lines of `width` cells."""
+        """Render the table as at most `height` lines of `width` columns."""
         rows = self._traffic.sorted_rows()
         if not rows:
-            waiting = Text(f" nothing was heard yet{self._dots}", style="dim")
+            waiting = Text(f" no frames received yet{self._dots}", style="dim")
             return [_cut(self._head(), width), Text(), waiting][:height]
-        room = max(height - 3, 1)  # the head, the titles, and what is not shown
-        shown = rows[:room]
-        cells = [self._cells(row) for row in shown]
+        available = max(height - 3, 1)  # reserved for the header, column titles and overflow note
+        visible = rows[:available]
+        cells = [self._cells(row) for row in visible]
         titles = ("PGN" if self._traffic.by_pgn else "identifier", "from", "message", "/s", "data")
         widths = [max(len(title), *(len(row[index]) for row in cells)) for index, title in enumerate(titles)]
         widths = [0 if not any(row[index].plain for row in cells) else widths[index] for index in range(5)]
-        left = width - sum(one + 2 for one in widths if one) - 1
-        values = [self._values(row, left) if left >= _VALUES_MIN else [Text()] for row in shown]
+        left = width - sum(column_width + 2 for column_width in widths if column_width) - 1
+        values = [self._values(row, left) if left >= _VALUES_MIN else [Text()] for row in visible]
         lines = [
             _cut(self._head(), width),
             self._line([Text(title, style="dim") for title in titles], widths),
         ]
-        lines[1].append("values" if any(len(one[0]) for one in values) else "", style="dim")
+        lines[1].append("values" if any(len(value_lines[0]) for value_lines in values) else "", style="dim")
         for row, more, allowed in zip(
-            cells, values, _shares([len(one) for one in values], room), strict=True
+            cells, values, _shares([len(value_lines) for value_lines in values], available), strict=True
         ):
             lines += self._block(row, widths, more, allowed)
-        if len(rows) > len(shown):
-            hidden = f" {self._dots} {len(rows) - len(shown)} more: a higher window, or --only, shows them"
+        if len(rows) > len(visible):
+            hidden = f" {self._dots} {len(rows) - len(visible)} more: enlarge the window or use --only"
             lines.append(Text(hidden, style="dim"))
         return [_cut(line, width) for line in lines[:height]]
 
@@ -100,18 +100,18 @@ class TrafficTable:
         if self.warning:
             head.append(f", {self.warning}", style="bold red")
         if traffic.left_out:
-            head.append(f", {count(traffic.left_out)} frames of too many other messages", style="bold red")
+            head.append(f", {count(traffic.left_out)} frames not shown (too many messages)", style="bold red")
         return head
 
     def _cells(self, row: Row) -> list[Text]:
-        place, source = place_of(row.identifier, by_pgn=self._traffic.by_pgn)
+        label, source = place_of(row.identifier, by_pgn=self._traffic.by_pgn)
         is_gone = row.is_gone(self.now_ns)
         if is_gone:
             speed = Text(f"{duration((self.now_ns - row.last_ns) / 1e9)} ago", style="yellow")
         else:
             speed = Text(_per_second(row.interval_ns))
         return [
-            Text(place, style="dim" if is_gone else "bold"),
+            Text(label, style="dim" if is_gone else "bold"),
             Text(source.replace("→", self._arrow)),
             Text(row.name),
             speed,
@@ -132,15 +132,15 @@ class TrafficTable:
         return text
 
     def _values(self, row: Row, width: int) -> list[Text]:
-        """As many lines as they need."""
+        """Format a row's signal values, wrapped to `width`."""
         lines = [Text()]
         for name, value in row.values(row.data):
-            one = Text.assemble((name, "dim"), " ", value)
-            if len(lines[-1]) and len(lines[-1]) + 2 + len(one) > width:
+            item = Text.assemble((name, "dim"), " ", value)
+            if len(lines[-1]) and len(lines[-1]) + 2 + len(item) > width:
                 lines.append(Text())
             if len(lines[-1]):
                 lines[-1].append("  ")
-            lines[-1].append_text(one)
+            lines[-1].append_text(item)
         return lines
 
     def _line(self, cells: Sequence[Text], widths: Sequence[int]) -> Text:
@@ -172,12 +172,12 @@ def _per_second(interval_ns: float) -> str:
     return rate(per_s) if per_s >= 0.1 else f"{per_s:.2f}"
 
 
-def _shares(needed: Sequence[int], room: int) -> list[int]:
-    """Lines for each row: as many as it needs if there is room, the longest ones give way first."""
+def _shares(needed: Sequence[int], available: int) -> list[int]:
+    """Distribute the available lines among the rows, shortening the longest rows first."""
     most = max(needed)
-    while most > 1 and sum(min(one, most) for one in needed) > room:
+    while most > 1 and sum(min(line_count, most) for line_count in needed) > available:
         most -= 1
-    return [min(one, most) for one in needed]
+    return [min(line_count, most) for line_count in needed]
 
 
 def _cut(line: Text, width: int) -> Text:

@@ -1,4 +1,4 @@
-"""Why a transfer of an SDO was aborted: CiA 301 table 22."""
+"""SDO abort codes and their descriptions (CiA 301 table 22)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 
 
 class AbortCode(enum.IntEnum):
-    """The codes that this side sends."""
+    """The SDO abort codes that the gateway sends."""
 
     TOGGLE = 0x0503_0000
     TIMEOUT = 0x0504_0000
@@ -23,7 +23,7 @@ class AbortCode(enum.IntEnum):
 
 
 ABSENT: Final = frozenset({0x0601_0000, AbortCode.NO_OBJECT, AbortCode.NO_SUBINDEX})
-"""The node has no such object."""
+"""The abort codes that mean the node has no such object."""
 UNWRITTEN: Final = frozenset(
     {
         *(0x0504_0001, 0x0504_0005, 0x0601_0000, 0x0601_0001, 0x0601_0002, 0x0602_0000, 0x0604_0041),
@@ -31,7 +31,10 @@ UNWRITTEN: Final = frozenset(
         *(0x0609_0031, 0x0609_0032, 0x0609_0036, 0x060A_0023, 0x0800_0021, 0x0800_0022, 0x0800_0023),
     }
 )
-"""The node checked a write and refused it. With other codes it may have failed after it took the value."""
+"""The abort codes that mean a write was rejected.
+
+With other codes, the node may have applied the value before failing.
+"""
 
 _WORDS: Final = {
     0x0503_0000: "toggle bit not alternated",
@@ -46,11 +49,11 @@ _WORDS: Final = {
     0x0601_0002: "the object is read-only",
     0x0602_0000: "no such object",
     0x0604_0041: "the object cannot be mapped to a PDO",
-    0x0604_0042: "the objects to be mapped are longer than a PDO",
-    0x0604_0043: "parameters do not fit together",
-    0x0604_0047: "incompatibility inside the device",
+    0x0604_0042: "the objects to be mapped exceed the PDO length",
+    0x0604_0043: "incompatible parameters",
+    0x0604_0047: "internal incompatibility in the device",
     0x0606_0000: "hardware error",
-    0x0607_0010: "the length does not fit the data type",
+    0x0607_0010: "the length does not match the data type",
     0x0607_0012: "the value is longer than the data type",
     0x0607_0013: "the value is shorter than the data type",
     0x0609_0011: "no such subindex",
@@ -69,5 +72,5 @@ _WORDS: Final = {
 
 
 def describe_abort(code: int) -> str:
-    """`no such object (0x06020000)`."""
+    """Describe an abort code, such as `no such object (0x06020000)`."""
     return f"{_WORDS.get(code, 'aborted')} (0x{code:08X})"

@@ -1,4 +1,4 @@
-"""The data types of CANopen objects, with the bytes of their values: CiA 301 §7.1.4 and §7.4.7."""
+"""CANopen data types and the encoding of their values (CiA 301 §7.1.4 and §7.4.7)."""
 
 from __future__ import annotations
 
@@ -12,29 +12,30 @@ Kind: TypeAlias = Literal["bool", "int", "uint", "float", "string", "unicode", "
 
 
 class DataType(msgspec.Struct, frozen=True):
-    """One type. `bits` is 0 where its values have no fixed length."""
+    """A CANopen data type. `bits` is 0 for variable-length types."""
 
-    name: str  # as users write it
-    code: int  # in the object dictionary and in EDS files
+    name: str  # as written in the configuration
+    code: int  # type index in the object dictionary and EDS files
     kind: Kind
     bits: int = 0
 
     @property
     def size(self) -> int:
-        """Bytes of a value in an SDO; 0 where it has no fixed length."""
+        """The size of a value in an SDO, in bytes; 0 for variable-length types."""
         return (self.bits + 7) // 8
 
     @property
     def limits(self) -> tuple[int, int]:
-        """Lowest and highest value of a whole number."""
+        """The minimum and maximum value of an integer type."""
         if self.kind == "int":
             return -(1 << self.bits - 1), (1 << self.bits - 1) - 1
         return 0, (1 << self.bits) - 1
 
     def decode(self, data: bytes) -> bool | int | float | str | bytes:
-        """The value in an SDO. Raises ValueError if the bytes do not fit the type.
+        """Decode the data of an SDO. Raises ValueError if it does not match the type.
 
-        Devices respond with four bytes where two are enough, so zeros or a sign extension may follow.
+        Some devices respond with four bytes for a shorter type, so trailing zeros or sign extension are
+        accepted.
         """
         if len(data) < self.size:
             raise ValueError(f"{len(data)} bytes for a {self.name}, which has {self.size}")
@@ -55,7 +56,7 @@ class DataType(msgspec.Struct, frozen=True):
         return extra == {0} or (extra == {0xFF} and self.kind == "int" and data[self.size - 1] >= 0x80)
 
     def of_bits(self, raw: int) -> bool | int | float:
-        """The value of as many bits as the type has; bits above them must be 0."""
+        """Convert a raw unsigned integer of `bits` bits to a value. Higher bits must be 0."""
         if self.kind == "bool":
             return raw != 0
         if self.kind == "float":
@@ -68,7 +69,7 @@ class DataType(msgspec.Struct, frozen=True):
         return raw
 
     def encode(self, value: object) -> bytes:
-        """The bytes of a value in an SDO. Raises ValueError with a text for people if it does not fit."""
+        """Encode a value for an SDO. Raises ValueError with a user-facing message if it does not fit."""
         if self.kind == "string" and isinstance(value, str):
             return _bytes_of(value)
         if self.kind == "unicode" and isinstance(value, str):
@@ -80,7 +81,10 @@ class DataType(msgspec.Struct, frozen=True):
         return self.to_bits(value).to_bytes(self.size, "little")
 
     def to_bits(self, value: float) -> int:
-        """The reverse of `of_bits`. Raises ValueError with a text for people."""
+        """Convert a value to its raw bits, the inverse of `of_bits`.
+
+        Raises ValueError with a user-facing message.
+        """
         if self.kind == "float":
             try:
                 data = struct.pack("<f" if self.bits == 32 else "<d", value)
@@ -88,7 +92,7 @@ class DataType(msgspec.Struct, frozen=True):
                 raise ValueError(f"found {value:g}, expected a number that fits {self.name}") from None
             return int.from_bytes(data, "little")
         if not math.isfinite(value) or value != int(value):
-            raise ValueError(f"found {value:g}, expected a whole number for {self.name}")
+            raise ValueError(f"found {value:g}, expected an integer for {self.name}")
         low, high = self.limits
         if not low <= value <= high:
             raise ValueError(f"found {int(value)}, expected {low} to {high} for {self.name}")
@@ -96,7 +100,10 @@ class DataType(msgspec.Struct, frozen=True):
 
 
 def _text(data: bytes) -> str:
-    """Printable ASCII by the standard. Devices also send Latin-1 and UTF-8, and fill up with zeros."""
+    """Decode a string.
+
+    The standard requires printable ASCII, but devices also send UTF-8, Latin-1 and zero padding.
+    """
     data = data.split(b"\0", 1)[0]
     try:
         return data.decode()
@@ -108,7 +115,7 @@ def _bytes_of(text: str) -> bytes:
     try:
         return text.encode("latin-1")
     except UnicodeEncodeError:
-        raise ValueError(f"found {text!r}, expected text that a device has characters for") from None
+        raise ValueError(f"found {text!r}, expected only Latin-1 characters") from None
 
 
 _WHOLE: Final = (
@@ -117,8 +124,8 @@ _WHOLE: Final = (
 )
 
 DATA_TYPES: Final = {
-    one.name: one
-    for one in (
+    data_type.name: data_type
+    for data_type in (
         DataType("bool", 0x01, "bool", 1),
         *(
             DataType(f"{kind}{bits}", code, kind, bits)  # type: ignore[arg-type] # "int" and "uint" are kinds
@@ -135,7 +142,7 @@ DATA_TYPES: Final = {
         DataType("time_difference", 0x0D, "bytes"),
     )
 }
-"""By the names that users write."""
+"""The data types by their name in the configuration."""
 
-BY_CODE: Final = {one.code: one for one in DATA_TYPES.values()}
-"""By their numbers in the object dictionary."""
+BY_CODE: Final = {data_type.code: data_type for data_type in DATA_TYPES.values()}
+"""The data types by their index in the object dictionary."""

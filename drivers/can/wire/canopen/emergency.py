@@ -1,4 +1,4 @@
-"""Emergency messages (EMCY), by which a node reports its faults: CiA 301 §7.2.7."""
+"""Emergency (EMCY) messages, which report a node's faults (CiA 301 §7.2.7)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-_GROUPS: Final = {  # by the high byte of the code, or its first digit
+_GROUPS: Final = {  # by the high byte of the code, or its first hex digit
     0x10: "generic error",
     0x20: "current",
     0x21: "current, input side",
@@ -38,7 +38,7 @@ _CODES: Final = {
     0x8130: "life guard or heartbeat error",
     0x8140: "recovered from bus-off",
     0x8150: "two nodes use one CAN identifier",
-    0x8210: "PDO not processed, as it is too short",
+    0x8210: "PDO not processed because it is too short",
     0x8220: "PDO longer than expected",
     0x8230: "destination object of a multiplexed PDO not available",
     0x8240: "unexpected length of SYNC",
@@ -54,30 +54,35 @@ _REGISTER: Final = (
     "reserved",
     "manufacturer",
 )
-_BITS: Final = {2: 1, 3: 2, 4: 3, 8: 4}  # by the first digit of the code
+_BITS: Final = {2: 1, 3: 2, 4: 3, 8: 4}  # error register bit, by the first hex digit of the code
 
 
 class EmergencyMessage(msgspec.Struct, frozen=True):
-    """One message. `code` 0x00xx says that a fault is gone; all are once `register` is 0."""
+    """An EMCY message.
+
+    A `code` of 0x00xx means that a fault has cleared; if `register` is also 0, all have.
+    """
 
     code: int
     register: int
-    data: bytes  # the manufacturer's, 5 bytes
+    data: bytes  # 5 manufacturer-specific bytes
 
     @property
     def is_reset(self) -> bool:
-        """Whether it reports that a fault is gone."""
+        """Whether the message reports that a fault has cleared."""
         return self.code >> 8 == 0
 
     @property
     def text(self) -> str:
-        """`0x3210 voltage inside the device; register: generic, voltage; data: 00 00 00 00 00`."""
+        """A description such as `0x3210 voltage inside the device; register: generic, voltage`, plus any
+        non-zero data.
+        """
         if self.is_reset:
-            what = "no error" if not self.register else "error reset"
+            description = "no error" if not self.register else "error reset"
         else:
-            what = describe_code(self.code)
-        named = [word for bit, word in enumerate(_REGISTER) if self.register >> bit & 1]
-        parts = [f"0x{self.code:04X} {what}"]
+            description = describe_code(self.code)
+        named = [label for bit, label in enumerate(_REGISTER) if self.register >> bit & 1]
+        parts = [f"0x{self.code:04X} {description}"]
         if named:
             parts.append(f"register: {', '.join(named)}")
         if any(self.data):
@@ -86,18 +91,18 @@ class EmergencyMessage(msgspec.Struct, frozen=True):
 
 
 def describe_code(code: int) -> str:
-    """The meaning of an emergency error code, as far as the standard tells it."""
+    """Return the standard's description of an emergency error code, or of its group."""
     group = code >> 8
     return _CODES.get(code) or _GROUPS.get(group) or _GROUPS.get(group & 0xF0) or "unknown error"
 
 
 def emergency_of(data: bytes) -> EmergencyMessage | None:
-    """The message in the data of a frame; None if it is too short for one."""
-    if len(data) < 3:  # 8 by the standard; the manufacturer's part is often left out
+    """Parse the data of an EMCY frame, or return None if it is too short."""
+    if len(data) < 3:  # the standard requires 8, but devices often omit the manufacturer's part
         return None
     return EmergencyMessage(data[0] | data[1] << 8, data[2], bytes(data[3:8]))
 
 
 def register_bit(code: int) -> int:
-    """The bit of the error register that belongs to a code: CiA 301 table 48. Of others the generic one."""
+    """Return the error register bit for a code (CiA 301 table 48), or the generic bit if it has none."""
     return _BITS.get(code >> 12, 0)

@@ -1,6 +1,6 @@
-"""Another client of a node's SDO server, such as the PLC that configures the node. Ours must not disturb it.
+"""Tracks another client of a node's SDO server, such as a PLC, so that the gateway does not disturb it.
 
-CiA 301 gives a node one SDO channel for one client. Networks with a PLC and a gateway have two.
+CiA 301 gives a node one SDO channel for one client, but a network with a PLC and a gateway has two clients.
 """
 
 from __future__ import annotations
@@ -9,23 +9,23 @@ from typing import Final
 
 from drivers.can.wire.canopen import sdo_frames as frames
 
-SILENCE_NS: Final = 1_000_000_000  # after so long a transfer is given up
+SILENCE_NS: Final = 1_000_000_000  # a transfer that is idle this long counts as abandoned
 
 
 class OtherClient:
-    """Follows its transfers by the frames on the bus. Times are monotonic."""
+    """Tracks another client's SDO transfers from the frames on the bus. Times are monotonic."""
 
     def __init__(self) -> None:
-        self.free_ns = 0  # until then the channel is its own
-        self._asked = 0  # what its last request was
-        self._is_last = False  # the answer to a request to write ends the transfer
+        self.free_ns = 0  # the channel is busy until this time
+        self._asked = 0  # command specifier of the last request
+        self._is_last = False  # the response to the last write request ends the transfer
 
     def give_way(self, until_ns: int) -> None:
-        """It will probably need the channel now."""
+        """Leave the channel to the other client until `until_ns`, because it will probably need it."""
         self.free_ns = max(self.free_ns, until_ns)
 
     def requested(self, data: bytes, now_ns: int) -> int | None:
-        """Take a request. The index of the object that it begins to write; otherwise None."""
+        """Record a request. Return the object index if it starts a write, otherwise None."""
         if len(data) < 4:
             return None
         self._asked = data[0] & frames.SPECIFIER
@@ -37,14 +37,14 @@ class OtherClient:
         return None
 
     def answered(self, data: bytes, now_ns: int) -> None:
-        """Take an answer of the node, to whomever it is."""
+        """Record a response from the node, whichever client it is for."""
         if now_ns >= self.free_ns or not data:
             return
-        answer = data[0] & frames.SPECIFIER
+        specifier = data[0] & frames.SPECIFIER
         if self._asked == frames.READ:
-            is_end = answer == frames.READ_BEGUN and frames.is_expedited(data[0])
+            is_end = specifier == frames.READ_BEGUN and frames.is_expedited(data[0])
         elif self._asked == frames.READ_SEGMENT:
-            is_end = answer == frames.SEGMENT_OF_VALUE and bool(data[0] & 1)
+            is_end = specifier == frames.SEGMENT_OF_VALUE and bool(data[0] & 1)
         else:
             is_end = self._is_last
-        self.free_ns = now_ns if is_end or answer == frames.ABORT else now_ns + SILENCE_NS
+        self.free_ns = now_ns if is_end or specifier == frames.ABORT else now_ns + SILENCE_NS

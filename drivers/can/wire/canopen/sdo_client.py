@@ -1,4 +1,6 @@
-"""Reads and writes the objects of a node: the client of CiA 301 §7.2.4, expedited and segmented."""
+"""The SDO client, which reads and writes a node's objects with expedited and segmented transfers (CiA 301
+§7.2.4).
+"""
 
 from __future__ import annotations
 
@@ -19,23 +21,23 @@ TRANSFER_TIMEOUTS_MAX: Final = 30
 
 
 class SdoResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The end of a transfer. `data` is empty after writing."""
+    """The result of an SDO transfer. `data` is empty after a write."""
 
     index: int
     subindex: int
     data: bytes = b""
-    has_size: bool = True  # False: the size was not indicated, so `data` may end in undefined bytes
-    abort: int = 0  # why it failed; 0 if it did not
-    is_silent: bool = False  # the node did not answer in time
-    is_refused: bool = False  # the node aborted it
-    is_slow: bool = False  # with `is_silent`: the deadline of the whole transfer passed
+    has_size: bool = True  # if False, no size was indicated and `data` may end in undefined bytes
+    abort: int = 0  # abort code, or 0 on success
+    is_silent: bool = False  # the node did not respond in time
+    is_refused: bool = False  # the node aborted the transfer
+    is_slow: bool = False  # with `is_silent`: the overall transfer deadline passed
 
     @property
     def reason(self) -> str:
-        """Why it failed, for people; empty if it did not."""
+        """A human-readable reason for the failure, or empty on success."""
         if self.is_slow:
             return "the transfer is too slow"
-        return "no answer" if self.is_silent else describe_abort(self.abort) if self.abort else ""
+        return "no response" if self.is_silent else describe_abort(self.abort) if self.abort else ""
 
 
 class _Step(enum.Enum):
@@ -47,38 +49,38 @@ class _Step(enum.Enum):
 
 
 class SdoClient:
-    """The transfers with one node, one after the other.
+    """Runs SDO transfers with one node, one at a time.
 
-    `read` and `write` begin one, `receive` and `on_deadline` return its result once there is one. After each
-    call `to_send` has the data of frames for the node.
+    `read` and `write` start a transfer. `receive` and `on_deadline` return its result when it ends. After
+    each call, `to_send` returns the frame data to send to the node.
     """
 
     def __init__(self, *, timeout_ns: int) -> None:
-        """`timeout_ns`: longest wait for each answer."""
+        """`timeout_ns` is the timeout for each response."""
         self._timeout_ns: Final = timeout_ns
         self._step = _Step.IDLE
         self._index = self._subindex = 0
-        self._value = bytearray()  # as much as was read, or what is still to be written
-        self._size: int | None = None  # of what is read, as the node told
+        self._value = bytearray()  # data read so far, or still to be written
+        self._size: int | None = None  # size of the value being read, as indicated by the node
         self._is_all_sent = False
         self._toggle = 0
-        self._last = b""  # CAN can deliver a frame twice
+        self._last = b""  # last frame received: CAN can deliver a frame twice
         self._deadline_ns: int | None = None
-        self._limit_ns = 0  # for the whole transfer; each byte extends it
+        self._limit_ns = 0  # deadline for the whole transfer; each byte extends it
         self._outgoing: list[bytes] = []
 
     @property
     def is_busy(self) -> bool:
-        """Whether a transfer is under way."""
+        """Whether a transfer is in progress."""
         return self._step is not _Step.IDLE
 
     def read(self, index: int, subindex: int, now_ns: int) -> None:
-        """Ask for an object."""
+        """Start reading an object."""
         self._begin(_Step.READ, index, subindex, now_ns)
         self._outgoing.append(frames.with_index(frames.READ, index, subindex))
 
     def write(self, index: int, subindex: int, value: bytes, now_ns: int) -> None:
-        """Write an object."""
+        """Start writing an object."""
         self._begin(_Step.WRITE, index, subindex, now_ns)
         first = frames.value_begun(frames.WRITE, index, subindex, value)
         self._is_all_sent = frames.is_expedited(first[0])
@@ -86,16 +88,16 @@ class SdoClient:
         self._outgoing.append(first)
 
     def to_send(self) -> list[bytes]:
-        """Data of frames to send now. Each is returned once."""
+        """Return and clear the data of the frames that are waiting to be sent."""
         outgoing, self._outgoing = self._outgoing, []
         return outgoing
 
     def deadline_ns(self) -> int | None:
-        """Monotonic time at which `on_deadline` must be called; None for never."""
+        """Return the monotonic time at which `on_deadline` must be called, or None if idle."""
         return None if self._deadline_ns is None else min(self._deadline_ns, self._limit_ns)
 
     def on_deadline(self, now_ns: int) -> SdoResult | None:
-        """Give up if the node has not answered in time."""
+        """Abort the transfer and return its result if it has timed out."""
         deadline_ns = self.deadline_ns()
         if deadline_ns is None or now_ns < deadline_ns:
             return None
@@ -104,18 +106,21 @@ class SdoClient:
         return msgspec.structs.replace(result, is_slow=self._limit_ns <= deadline_ns)
 
     def cancel(self) -> None:
-        """Forget the transfer: the bus or the node is gone."""
+        """Discard the transfer without sending an abort, because the bus or the node is gone."""
         self._end()
         self._outgoing.clear()
 
     def receive(self, data: bytes, now_ns: int) -> SdoResult | None:
-        """Take the data of a frame from the node. What belongs to no transfer of ours is ignored."""
+        """Handle a frame from the node, and return the result if the transfer ends.
+
+        Unrelated frames are ignored.
+        """
         if self._step is _Step.IDLE or not data or data == self._last:
             return None
         is_abort = data[0] & frames.SPECIFIER == frames.ABORT
         if is_abort or self._step in {_Step.READ, _Step.WRITE}:
             if data[1:4] != frames.with_index(0, self._index, self._subindex)[1:4]:
-                return None  # a late answer, or one for another client
+                return None  # a late response, or one for another client
             if is_abort:
                 code = int.from_bytes(data[4:8], "little") or AbortCode.GENERAL
                 return self._end(abort=code, is_refused=True)
@@ -127,11 +132,11 @@ class SdoClient:
             return self._segment_read(data)
         return self._write_taken(data[0])
 
-    # Parts
+    # Helpers
 
     def _begin(self, step: _Step, index: int, subindex: int, now_ns: int) -> None:
         if self._step is not _Step.IDLE:
-            raise LocalProtocolError("an SDO client has one transfer at a time")
+            raise LocalProtocolError("an SDO transfer is already in progress")
         self._step, self._index, self._subindex = step, index, subindex
         self._toggle, self._last = 0, b""
         self._limit_ns = now_ns + TRANSFER_TIMEOUTS_MAX * self._timeout_ns
@@ -188,8 +193,8 @@ class SdoClient:
         if len(self._value) > frames.VALUE_BYTES_MAX:
             return self._abort(AbortCode.MEMORY)
         if data[0] & 1:
-            is_whole = self._size is None or self._size == len(self._value)
-            return self._end() if is_whole else self._abort(AbortCode.LENGTH)
+            is_complete = self._size is None or self._size == len(self._value)
+            return self._end() if is_complete else self._abort(AbortCode.LENGTH)
         self._toggle ^= frames.TOGGLE
         self._outgoing.append(frames.without_index(frames.READ_SEGMENT | self._toggle))
         return None

@@ -1,4 +1,4 @@
-"""Answers who reads and writes the objects of a node: the server of CiA 301 §7.2.4."""
+"""The SDO server, which handles requests to read and write a node's objects (CiA 301 §7.2.4)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ BLOCK_READ: Final = 0xA0
 
 
 class SdoAbort(Exception):
-    """Why an object cannot be read or written."""
+    """An object cannot be read or written. `code` is the SDO abort code."""
 
     def __init__(self, code: AbortCode) -> None:
         super().__init__(code)
@@ -21,20 +21,20 @@ class SdoAbort(Exception):
 
 
 class SdoServer:
-    """One client at a time, as a node has it. A new request takes the place of one that was not finished."""
+    """An SDO server for one client at a time. A new request replaces an unfinished transfer."""
 
     def __init__(self, read: Callable[[int, int], bytes], write: Callable[[int, int, bytes], None]) -> None:
-        """Both get index and subindex, and raise `SdoAbort`."""
+        """Both callbacks receive the index and subindex, and may raise `SdoAbort`."""
         self._read: Final = read
         self._write: Final = write
         self._index = self._subindex = 0
-        self._value = bytearray()  # still to be sent, or received until now
+        self._value = bytearray()  # data still to be sent, or received so far
         self._size: int | None = None
-        self._mode = 0  # frames.READ or frames.WRITE while there is a longer transfer
+        self._mode = 0  # frames.READ or frames.WRITE during a segmented transfer
         self._toggle = 0
 
     def receive(self, data: bytes) -> bytes | None:
-        """Take the data of a frame from the client, and return that of the answer."""
+        """Handle the data of a request frame and return the response data, if any."""
         if len(data) < frames.SIZE:
             return None
         specifier = data[0] & frames.SPECIFIER
@@ -57,7 +57,7 @@ class SdoServer:
             self._mode = 0
             return frames.abort(self._index, self._subindex, abort.code)
 
-    # Parts
+    # Helpers
 
     def _begin_reading(self) -> bytes:
         value = self._read(self._index, self._subindex)

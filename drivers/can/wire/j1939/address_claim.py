@@ -1,4 +1,4 @@
-"""How the gateway gets its address on the bus, and keeps it (J1939-81 §4.4)."""
+"""The procedure by which the gateway claims and defends its address on the bus (J1939-81 §4.4)."""
 
 from __future__ import annotations
 
@@ -19,46 +19,51 @@ from drivers.can.wire.j1939.identifier import (
 from drivers.can.wire.j1939.name import ARBITRARY_ADDRESS
 
 FREE_ADDRESSES: Final = range(128, 248)
-"""Addresses that nodes may choose for themselves."""
+"""The self-configurable address range."""
 _MS: Final = 1_000_000
 CONTENTION_NS: Final = 250 * _MS
-"""Time in which others can object to a claim."""
-_CANNOT_CLAIM_STEP_NS: Final = 600_000  # §4.4.3: a random wait of 0 to 153 ms
+"""The time in which other nodes can contest a claim."""
+_CANNOT_CLAIM_STEP_NS: Final = 600_000  # §4.4.3: random delay of 0 to 153 ms
 _REPEAT_NS: Final = 20 * _MS
-"""Our claim is repeated at most this often, whatever others send."""
+"""The minimum interval between repeats of our claim, regardless of what other nodes send."""
 
 
 class AddressClaim:
-    """Claims an address. An echo of our own claim, or a node with our NAME at our address, is no conflict."""
+    """The address claim state machine.
+
+    An echo of our claim, or a node with our NAME and address, is not a conflict.
+    """
 
     def __init__(self, name: int, address: int) -> None:
         self.name = name
-        self.conflict = ""  # why the gateway has no address, for people
-        self.claims_heard = 0  # claims of our address with our NAME
+        self.conflict = ""  # human-readable reason why the gateway has no address
+        self.claims_heard = 0  # received claims with our address and NAME
         self.claims_sent = 0
         self._wanted = address
         self._outbox: list[Frame] = []
         self._is_claimed = False
         self._cannot = False
-        self._deadline_ns: int | None = None  # end of the contention
-        self._say_at_ns: int | None = None  # when our claim is to be sent
+        self._deadline_ns: int | None = None  # end of the contention period
+        self._say_at_ns: int | None = None  # when to send our claim next
         self._said_ns: int | None = None
-        self._has_echo = False  # we hear what we send
-        self._is_elsewhere = False  # somebody claimed an address with our NAME that we never had
-        self._own: set[int] = set()  # addresses that we claimed
+        self._has_echo = False  # the bus echoes our own frames
+        self._is_elsewhere = False  # our NAME claimed an address that we never used
+        self._own: set[int] = set()  # addresses that we have claimed
 
     @property
     def address(self) -> int | None:
-        """Our address; None until nobody has objected, and where we have none."""
+        """The claimed address, or None during the contention period or after losing it."""
         return self._wanted if self._is_claimed else None
 
     @property
     def has_twin(self) -> bool:
-        """Whether another node has our NAME: our claim was heard more often than an echo explains."""
+        """Whether another node uses our NAME, because we received claims for it that echoes
+        cannot explain.
+        """
         return self._is_elsewhere or self.claims_heard > (self.claims_sent if self._has_echo else 0)
 
     def opened(self, now_ns: int) -> None:
-        """The bus works: ask who is there, and claim."""
+        """Request all address claims and claim our address, after the bus has opened."""
         self.claims_heard = self.claims_sent = 0
         self._outbox.clear()
         self._said_ns, self._has_echo = None, False
@@ -66,12 +71,12 @@ class AddressClaim:
         self._claim(self._wanted, now_ns)
 
     def lost(self) -> None:
-        """The bus is down."""
+        """Release the address after the bus was lost."""
         self._is_claimed, self._deadline_ns, self._say_at_ns = False, None, None
         self._outbox.clear()
 
-    def claimed(self, source: int, name: int, taken: Collection[int], now_ns: int) -> None:
-        """A node claims an address. `taken`: addresses of others."""
+    def claimed(self, source: int, name: int, occupied: Collection[int], now_ns: int) -> None:
+        """Handle a received address claim. `occupied` holds the addresses of other nodes."""
         if name == self.name and source <= ADDRESS_MAX and source not in self._own:
             self._is_elsewhere = True
         if self._cannot or source != self._wanted:
@@ -81,34 +86,34 @@ class AddressClaim:
         elif name > self.name:
             self._repeat(now_ns)
         else:
-            self._lose(source, name, taken, now_ns)
+            self._lose(source, name, occupied, now_ns)
 
     def requested(self, source: int, now_ns: int) -> None:
-        """Somebody asks for our address: on a bus that echoes, first of all we ourselves."""
+        """Handle a request for address claims. On a bus that echoes, the first one is our own."""
         if source == NULL and not self._is_claimed:
             self._has_echo = True
         else:
             self._repeat(now_ns)
 
     def commanded(self, name: int, address: int, now_ns: int) -> None:
-        """A tool gives the node with this NAME another address (§4.2.3)."""
+        """Handle a Commanded Address message, which assigns a new address to a NAME (§4.2.3)."""
         if name == self.name and address <= ADDRESS_MAX and (self._cannot or address != self._wanted):
             self._claim(address, now_ns)
 
     def deadline_ns(self) -> int | None:
-        """When `on_deadline` is due."""
+        """Return when `on_deadline` must next be called, or None."""
         times = [time for time in (self._deadline_ns, self._say_at_ns) if time is not None]
         return min(times, default=None)
 
     def on_deadline(self, now_ns: int) -> None:
-        """Nobody has objected, or our claim is due again."""
+        """Send our claim if it is due, and complete it when the contention period has ended."""
         if self._say_at_ns is not None and now_ns >= self._say_at_ns:
             self._say(now_ns)
         if self._deadline_ns is not None and now_ns >= self._deadline_ns:
             self._deadline_ns, self._is_claimed = None, True
 
     def to_send(self) -> list[Frame]:
-        """Frames to send now."""
+        """Return and clear the frames that are waiting to be sent."""
         frames = [*self._outbox]
         self._outbox.clear()
         return frames
@@ -119,16 +124,18 @@ class AddressClaim:
         self._deadline_ns = now_ns + CONTENTION_NS
         self._say(now_ns)
 
-    def _lose(self, address: int, name: int, taken: Collection[int], now_ns: int) -> None:
-        free = (one for one in FREE_ADDRESSES if one != address and one not in taken)
+    def _lose(self, address: int, name: int, occupied: Collection[int], now_ns: int) -> None:
+        free = (
+            candidate for candidate in FREE_ADDRESSES if candidate != address and candidate not in occupied
+        )
         other = next(free, None) if self.name & ARBITRARY_ADDRESS else None
         if other is not None:
             self._claim(other, now_ns)
             return
         self._is_claimed, self._cannot, self._deadline_ns = False, True, None
         self.conflict = (
-            f"the address {address_text(address)} belongs to the node 0x{name:016X}, whose NAME is lower, "
-            "and the gateway may not take another"
+            f"the address {address_text(address)} belongs to the node 0x{name:016X}, whose NAME has "
+            "priority, and the gateway cannot use another address"
         )
         self._say_at_ns = now_ns + (self.name + now_ns) % 256 * _CANNOT_CLAIM_STEP_NS
 

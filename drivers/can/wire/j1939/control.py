@@ -11,16 +11,16 @@ from drivers.can.wire.j1939.identifier import pgn_bytes, pgn_from
 
 PACKET_BYTES: Final = 7
 MESSAGE_BYTES_MAX: Final = 255 * PACKET_BYTES
-"""Of TP. Longer messages need ETP, which has no broadcasts."""
+"""The maximum TP message size. Longer messages need ETP, which does not support broadcasts."""
 
 _MS: Final = 1_000_000
 BROADCAST_GAP_NS: Final = 50 * _MS  # between packets of a BAM; up to 200 ms are allowed
 T1_NS: Final = 750 * _MS  # receiver: until the next packet
 T2_NS: Final = 1250 * _MS  # receiver: from clear-to-send to the first packet
-T3_NS: Final = 1250 * _MS  # sender: from the last packet to the answer
+T3_NS: Final = 1250 * _MS  # sender: from the last packet to the response
 T4_NS: Final = 1050 * _MS  # sender: after "hold the connection open"
-TR_NS: Final = 200 * _MS  # everybody: until an answer is sent
-# Limit (CAN): Time for a J1939 message to one node, or from one by ETP, plus a second for each 50 bytes.
+TR_NS: Final = 200 * _MS  # any node: time to send a response
+# Limit (CAN): Time to send a J1939 message to one node or receive one by ETP, plus a second per 50 bytes.
 # Beyond: The transfer is aborted.
 TRANSFER_NS_MAX: Final = 60_000 * _MS
 
@@ -28,7 +28,10 @@ _FILL: Final = 0xFF
 
 
 class Kind(enum.Enum):
-    """What a control message says. The value is its first byte in TP and in ETP; None: not there."""
+    """The type of a control message.
+
+    Each value holds its control byte in TP and in ETP, or None if undefined.
+    """
 
     REQUEST_TO_SEND = (16, 20)
     CLEAR_TO_SEND = (17, 21)
@@ -39,7 +42,7 @@ class Kind(enum.Enum):
 
 
 class Reason(enum.IntEnum):
-    """Why a connection was aborted."""
+    """The reason code in a connection abort."""
 
     BUSY = 1
     RESOURCES = 2
@@ -60,35 +63,35 @@ class Reason(enum.IntEnum):
 
 _REASONS: Final[dict[int, str]] = {
     Reason.BUSY: "it is busy with another connection",
-    Reason.RESOURCES: "it has no room for the message",
-    Reason.TIMEOUT: "it did not get the next frame in time",
-    Reason.CLEAR_TO_SEND_DURING_TRANSFER: "it got a clear-to-send during the transfer",
-    Reason.RETRANSMISSIONS: "packets were lost too often",
-    Reason.UNEXPECTED_PACKET: "it got a packet that it did not expect",
-    Reason.BAD_SEQUENCE: "it got a packet out of order",
-    Reason.DUPLICATE_SEQUENCE: "it got a packet twice",
+    Reason.RESOURCES: "it has no resources for the message",
+    Reason.TIMEOUT: "it timed out waiting for the next frame",
+    Reason.CLEAR_TO_SEND_DURING_TRANSFER: "it received a clear-to-send during the transfer",
+    Reason.RETRANSMISSIONS: "it reached the retransmission limit",
+    Reason.UNEXPECTED_PACKET: "it received an unexpected packet",
+    Reason.BAD_SEQUENCE: "it received a packet out of order",
+    Reason.DUPLICATE_SEQUENCE: "it received a duplicate packet",
     Reason.UNEXPECTED_OFFSET: "the message is too long for it",
 }
 
 
 def reason_text(code: int) -> str:
-    """The reason of an abort, for people."""
+    """Describe an abort reason code."""
     return f"{_REASONS.get(code, 'it gave no reason that the standard names')} (code {code})"
 
 
 class Control(msgspec.Struct, frozen=True, kw_only=True):
-    """One control message. What a kind does not have is 0."""
+    """A TP.CM or ETP.CM message. Fields that do not apply to its kind are 0."""
 
     kind: Kind
     pgn: int
-    size: int = 0  # bytes of the whole message
-    packets: int = 0  # a request: at most so many at once; otherwise how many follow
-    first: int = 0  # clear-to-send: number of the next packet; offset: packets before the next one
+    size: int = 0  # total message size in bytes
+    packets: int = 0  # request-to-send: maximum packets per window; otherwise the number that follow
+    first: int = 0  # clear-to-send: next packet number; offset: number of preceding packets
     reason: int = 0
 
 
 def parse(data: bytes, *, is_extended: bool) -> Control | None:
-    """A control message; None for what the standard does not know."""
+    """Parse a control message, or return None if it is invalid."""
     if len(data) < 8:
         return None
     code, pgn = data[0], pgn_from(data[5:8])
@@ -109,15 +112,15 @@ def parse(data: bytes, *, is_extended: bool) -> Control | None:
 
 
 def packets_of(size: int) -> int:
-    """How many packets a message of so many bytes has."""
+    """Return the number of packets needed for a message of `size` bytes."""
     return -(-size // PACKET_BYTES)
 
 
 def encode(control: Control, *, is_extended: bool) -> bytes:
-    """The eight bytes of a control message."""
+    """Encode a control message as eight bytes."""
     code = control.kind.value[is_extended]
     if code is None:
-        raise ValueError(f"{control.kind.name} is not there in {'ETP' if is_extended else 'TP'}")
+        raise ValueError(f"{control.kind.name} does not exist in {'ETP' if is_extended else 'TP'}")
     if control.kind is Kind.ABORT:
         middle = bytes((control.reason, _FILL, _FILL, _FILL))
     elif control.kind in (Kind.CLEAR_TO_SEND, Kind.PACKET_OFFSET):

@@ -1,7 +1,7 @@
-"""Reassemble the fast packets of NMEA 2000: up to 223 bytes in frames that have the message's own PGN.
+"""Reassembles NMEA 2000 fast packets: up to 223 bytes, sent in frames that use the message's own PGN.
 
-The first byte of a frame has a sequence number (3 bits) and the frame's index (5 bits). Frame 0 continues
-with the length and 6 bytes of data, the others with 7 bytes.
+The first byte of each frame holds a sequence number (3 bits) and the frame index (5 bits). Frame 0 continues
+with the length and 6 data bytes, the other frames with 7 data bytes.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Final
 FRAME_BYTES: Final = 8
 TIMEOUT_NS: Final = 750_000_000  # between two frames of a message
 _INDEX_MASK: Final = 0x1F
-_PGNS: Final = range(0x1ED00, 0x20000)  # those that can be fast packets
+_PGNS: Final = range(0x1ED00, 0x20000)  # PGNs that can be fast packets
 _STANDARD: Final = (
     *((126208, 126208), (126464, 126464), (126983, 126988), (126996, 126996), (126998, 126998)),
     *((127233, 127233), (127237, 127237), (127489, 127491), (127494, 127498), (127503, 127504)),
@@ -22,7 +22,7 @@ _STANDARD: Final = (
     *((130064, 130074), (130320, 130324), (130330, 130330), (130561, 130567), (130569, 130574)),
     *((130577, 130578), (130580, 130581), (130583, 130584), (130586, 130586)),
 )
-"""First and last PGN of each run that the standard defines as fast packets."""
+"""The inclusive PGN ranges that the standard defines as fast packets."""
 
 
 def is_fast_packet(pgn: int, length: int) -> bool:
@@ -33,7 +33,10 @@ def is_fast_packet(pgn: int, length: int) -> bool:
 
 
 class FastPacketAssembler:
-    """The frames of one PGN from one sender. A message with a missing frame is dropped and counted."""
+    """Reassembles the frames of one PGN from one sender.
+
+    A message with a missing frame is dropped and counted.
+    """
 
     def __init__(self) -> None:
         self.incomplete = 0
@@ -43,7 +46,7 @@ class FastPacketAssembler:
         self._last_ns = 0
 
     def receive(self, data: bytes, time_ns: int) -> bytes | None:
-        """Take the data of a frame, and return the message if it is complete now."""
+        """Add the data of a frame, and return the message if it is now complete."""
         if len(data) < 2:
             return None
         if not data[0] & _INDEX_MASK:

@@ -7,9 +7,9 @@ from typing import Final, NamedTuple
 from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK
 
 GLOBAL: Final = 0xFF
-"""Destination: everybody."""
+"""The global destination address, which addresses all nodes."""
 NULL: Final = 0xFE
-"""Source of a node without an address."""
+"""The source address of a node that has no address."""
 ADDRESS_MAX: Final = 0xFD
 
 REQUEST: Final = 0x00EA00
@@ -29,13 +29,13 @@ COMPONENT: Final = 0x00FEEB
 VEHICLE: Final = 0x00FEEC
 
 PRIORITY: Final = 6
-"""Default of most messages; 0 is the highest."""
+"""The default priority of most messages; 0 is the highest."""
 
 _PDU1_END: Final = 240
 
 
 class Header(NamedTuple):
-    """What the identifier says."""
+    """The fields of a J1939 identifier."""
 
     priority: int
     pgn: int
@@ -44,12 +44,12 @@ class Header(NamedTuple):
 
 
 def has_destination(pgn: int) -> bool:
-    """Whether messages with this PGN go to one node or to all (PDU1), not always to all (PDU2)."""
+    """Return whether this PGN has a destination address (PDU1) rather than always being broadcast (PDU2)."""
     return (pgn >> 8) & 0xFF < _PDU1_END
 
 
 def split(identifier: int) -> Header:
-    """Take an identifier apart; its flags do not matter."""
+    """Split an identifier into its fields, ignoring its flags."""
     pgn = (identifier >> 8) & 0x3FFFF
     priority, source = (identifier >> 26) & 7, identifier & 0xFF
     if has_destination(pgn):
@@ -58,22 +58,22 @@ def split(identifier: int) -> Header:
 
 
 def join(pgn: int, *, source: int, destination: int = GLOBAL, priority: int = PRIORITY) -> int:
-    """The identifier, with the flag for 29 bits. A PDU2 message ignores the destination."""
-    place = (pgn & 0x3FF00) | destination if has_destination(pgn) else pgn
-    return EXTENDED | ((priority << 26) | (place << 8) | source) & EXTENDED_MASK
+    """Build an identifier with the `EXTENDED` flag. The destination is ignored for PDU2 messages."""
+    pgn_field = (pgn & 0x3FF00) | destination if has_destination(pgn) else pgn
+    return EXTENDED | ((priority << 26) | (pgn_field << 8) | source) & EXTENDED_MASK
 
 
 def pgn_from(data: bytes) -> int:
-    """A PGN in three bytes, lowest first. The low byte of a PDU1 has no meaning."""
+    """Parse a three-byte little-endian PGN, clearing the low byte of a PDU1 PGN."""
     pgn = int.from_bytes(data[:3], "little") & 0x3FFFF
     return pgn & 0x3FF00 if has_destination(pgn) else pgn
 
 
 def pgn_bytes(pgn: int) -> bytes:
-    """As it stands in the data of protocol messages."""
+    """Encode a PGN as three little-endian bytes, as in protocol messages."""
     return pgn.to_bytes(3, "little")
 
 
 def address_text(address: int) -> str:
-    """An address for people."""
+    """Format an address for display, such as `0x0B`."""
     return f"0x{address:02X}"

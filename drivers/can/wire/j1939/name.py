@@ -1,4 +1,4 @@
-"""The 64-bit NAME of a node (J1939-81 §4.1). The lower one wins an address."""
+"""The 64-bit NAME of a node (J1939-81 §4.1). In an address conflict, the lower NAME wins."""
 
 from __future__ import annotations
 
@@ -17,11 +17,14 @@ FIELDS: Final[dict[str, tuple[int, int]]] = {  # shift, bits
     "industry_group": (60, 3),
     "arbitrary_address": (63, 1),
 }
-"""Names as in the standard: Identity Number, Manufacturer Code, ECU Instance …; bit 48 is reserved."""
+"""The fields of a NAME, named as in the standard (Identity Number, Manufacturer Code …).
+
+Bit 48 is reserved.
+"""
 
 NAME_MAX: Final = (1 << 64) - 1
 ARBITRARY_ADDRESS: Final = 1 << 63
-"""The node can take another address than the one it prefers."""
+"""The NAME bit that allows a node to use an address other than its preferred one."""
 
 FUNCTIONS: Final[dict[str, int]] = {
     "engine": 0,
@@ -41,38 +44,41 @@ FUNCTIONS: Final[dict[str, int]] = {
     "steering": 16,
     "instrument-cluster": 19,
 }
-"""Functions that mean the same in every industry group (0 to 127), those that are needed most."""
+"""The most common of the function codes that are the same in every industry group (0 to 127)."""
 
 
 def compose(**fields: int) -> int:
-    """A NAME from its fields; those not given are 0. Raises ValueError for a field that does not fit."""
+    """Build a NAME from its fields, which default to 0. Raises ValueError if a field is out of range."""
     name = 0
     for field, value in fields.items():
         shift, bits = FIELDS[field]
         if not 0 <= value < 1 << bits:
-            raise ValueError(f"{field} {value}: 0 to {(1 << bits) - 1} is possible")
+            raise ValueError(f"{field} {value}: must be 0 to {(1 << bits) - 1}")
         name |= value << shift
     return name
 
 
 def field(name: int, which: str) -> int:
-    """One field of a NAME."""
+    """Return one field of a NAME."""
     shift, bits = FIELDS[which]
     return (name >> shift) & ((1 << bits) - 1)
 
 
 def text(name: int) -> str:
-    """A NAME for people, as they write it in a configuration."""
+    """Format a NAME as it is written in a configuration."""
     return f"0x{name:016X}"
 
 
 class NamePattern(msgspec.Struct, frozen=True):
-    """Finds a node by its whole NAME, or by some of its fields."""
+    """A pattern that matches a node by its complete NAME or by some of its fields."""
 
     value: int
     mask: int = NAME_MAX
-    expected_at: int | None = None  # its address until a node has claimed one
+    expected_at: int | None = None  # assumed address until a node claims one
 
     def matches(self, name: int) -> bool:
-        """Whether it is this node. A NAME of zeros has no fields: it does not say that it is an engine."""
+        """Return whether a NAME matches.
+
+        An all-zero NAME matches only exactly, so it is not mistaken for an engine.
+        """
         return name & self.mask == self.value and (name != 0 or self.mask == NAME_MAX)

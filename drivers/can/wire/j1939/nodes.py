@@ -1,4 +1,4 @@
-"""Which node is at which address, by the address claims that were heard (J1939-81 §4.2)."""
+"""Tracks which node has which address, from the received address claims (J1939-81 §4.2)."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ from drivers.can.wire.j1939.name import NamePattern, text
 
 _MS: Final = 1_000_000
 MOVING_NS: Final = 250 * _MS
-"""Frames from a node's old address are expected so long after it has claimed another."""
+"""How long frames from a node's old address are still expected after it has claimed a new one."""
 SILENT_NS: Final = 10_000 * _MS
-"""Of two addresses with one NAME, one that was silent for so long is given up."""
+"""If two addresses share a NAME, one that has been idle for this long is removed."""
 
 
 class NodeTable:
-    """Finds nodes by NAME. Where two addresses claim one NAME, neither is believed."""
+    """Finds nodes by NAME. If two addresses claim the same NAME, neither is used."""
 
     def __init__(self) -> None:
-        self.names: dict[int, int] = {}  # by address
-        self._left: dict[int, tuple[int, int]] = {}  # by old address: NAME, when it claimed another
-        self._twins: dict[int, dict[int, int]] = {}  # by NAME: address → when it was heard last
+        self.names: dict[int, int] = {}  # NAME by address
+        self._left: dict[int, tuple[int, int]] = {}  # old address → (NAME, time it moved)
+        self._twins: dict[int, dict[int, int]] = {}  # duplicate NAME → address → time last seen
 
     def claimed(self, source: int, name: int, now_ns: int) -> bool:
-        """An address claim. Returns whether anything is new."""
-        if source > ADDRESS_MAX:  # it could not claim any
+        """Record an address claim and return whether the table changed."""
+        if source > ADDRESS_MAX:  # Cannot Claim Address message
             return self._forget(name)
         if name in self._twins and source in self._twins[name]:
             self._twins[name][source] = now_ns
@@ -35,11 +35,11 @@ class NodeTable:
         replaced = self.names.pop(source, None)
         if replaced is not None:
             self._leave_twins(replaced, source)
-        before = next((address for address, one in self.names.items() if one == name), None)
+        before = next((address for address, node_name in self.names.items() if node_name == name), None)
         self.names[source] = name
         if before is None:
             return True
-        if left is not None and left[0] == name:  # both claim it in turn
+        if left is not None and left[0] == name:  # two nodes alternately claim this NAME
             self._twins[name] = {before: now_ns, source: now_ns}
         else:
             del self.names[before]
@@ -47,12 +47,12 @@ class NodeTable:
         return True
 
     def heard(self, source: int, now_ns: int) -> bool:
-        """A frame from an address that may have been left. Returns whether two nodes have one NAME."""
+        """Record a frame from a watched address. Return True if it reveals that two nodes share a NAME."""
         left = self._left.get(source)
         if left is not None and now_ns > left[1] + MOVING_NS:
             name = left[0]
             del self._left[source]
-            other = next((address for address, one in self.names.items() if one == name), None)
+            other = next((address for address, node_name in self.names.items() if node_name == name), None)
             if other is not None:
                 self.names[source] = name
                 self._twins[name] = {source: now_ns, other: now_ns}
@@ -63,53 +63,53 @@ class NodeTable:
         return False
 
     def is_watched(self, source: int) -> bool:
-        """Whether `heard` wants to know each frame from this address."""
+        """Return whether `heard` must be called for each frame from this address."""
         return source in self._left or any(source in addresses for addresses in self._twins.values())
 
     def on_deadline(self, now_ns: int) -> bool:
-        """Give up silent addresses of NAMEs that are there twice. Returns whether anything is new."""
-        for address in [one for one, left in self._left.items() if now_ns > left[1] + SILENT_NS]:
+        """Remove idle addresses of duplicate NAMEs and return whether the table changed."""
+        for address in [source for source, left in self._left.items() if now_ns > left[1] + SILENT_NS]:
             del self._left[address]
         is_new = False
         for name, addresses in [*self._twins.items()]:
-            for address in [one for one, heard_ns in addresses.items() if now_ns > heard_ns + SILENT_NS]:
+            for address in [source for source, seen_ns in addresses.items() if now_ns > seen_ns + SILENT_NS]:
                 self.names.pop(address, None)
                 self._leave_twins(name, address)
                 is_new = True
         return is_new
 
     def deadline_ns(self) -> int | None:
-        """When `on_deadline` is due."""
-        times = [heard_ns for addresses in self._twins.values() for heard_ns in addresses.values()]
+        """Return when `on_deadline` must next be called, or None."""
+        times = [seen_ns for addresses in self._twins.values() for seen_ns in addresses.values()]
         times += [left[1] for left in self._left.values()]
         return min(times) + SILENT_NS + 1 if times else None
 
     def find(self, pattern: NamePattern) -> tuple[int | None, str]:
-        """A node's address, or why there is none."""
-        found = [(address, name) for address, name in self.names.items() if pattern.matches(name)]
+        """Return (address, "") for the node that matches the pattern, or (None, reason)."""
+        matches = [(address, name) for address, name in self.names.items() if pattern.matches(name)]
         expected = pattern.expected_at
-        at_usual = [name for address, name in found if address == expected]
-        if len(found) == 1:
-            return found[0][0], ""
-        if at_usual and [name for _, name in found].count(at_usual[0]) == 1:
-            return expected, ""  # one of several engines
-        if found:
-            places = " and ".join(
-                f"{text(name)} at {address_text(address)}" for address, name in sorted(found)
+        at_usual = [name for address, name in matches if address == expected]
+        if len(matches) == 1:
+            return matches[0][0], ""
+        if at_usual and [name for _, name in matches].count(at_usual[0]) == 1:
+            return expected, ""  # several match: use the one at the expected address
+        if matches:
+            listing = " and ".join(
+                f"{text(name)} at {address_text(address)}" for address, name in sorted(matches)
             )
-            return None, f"more than one node has this NAME: {places}"
+            return None, f"more than one node has this NAME: {listing}"
         if expected is not None and expected not in self.names and expected not in self._left:
             return expected, ""
         return None, "no node with this NAME has claimed an address"
 
     def clear(self) -> None:
-        """The bus is down: everybody may have changed."""
+        """Remove all nodes, because addresses may change while the bus is down."""
         self.names.clear()
         self._left.clear()
         self._twins.clear()
 
     def _forget(self, name: int) -> bool:
-        addresses = [address for address, one in self.names.items() if one == name]
+        addresses = [address for address, node_name in self.names.items() if node_name == name]
         if len(addresses) != 1:
             return False
         del self.names[addresses[0]]

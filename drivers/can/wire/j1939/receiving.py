@@ -1,7 +1,7 @@
-"""Puts long messages together: broadcasts, messages to us, and those that others send each other.
+"""Reassembles multi-packet messages: broadcasts, messages to the gateway, and messages between other nodes.
 
-Packets must come in order. A broadcast with a missing one is dropped whole: the next one brings the value. Of
-messages to us the missing packets are asked for.
+Packets must arrive in order. A broadcast with a missing packet is dropped, since the next one carries the
+value again. For messages to the gateway, missing packets are requested again.
 """
 
 from __future__ import annotations
@@ -34,93 +34,98 @@ from drivers.can.wire.j1939.identifier import (
 from gateway.core.transfer_time import transfer_ns
 
 CONNECTIONS_MAX: Final = 64
-"""Messages between two nodes at once. Broadcasts are one for each sender."""
-LONG_CONNECTIONS_MAX: Final = 4  # of them, those by ETP
-# Limit (CAN): One J1939 message that is received by ETP.
-# Beyond: The transfer is refused.
+"""The maximum number of concurrent node-to-node transfers.
+
+In addition, each sender can have one broadcast.
+"""
+LONG_CONNECTIONS_MAX: Final = 4  # maximum number of these that use ETP
+# Limit (CAN): Size of one J1939 message received by ETP.
+# Beyond: The transfer is rejected.
 LONG_MESSAGE_BYTES_MAX: Final = 64 * 1024
-"""Longest message that is taken by ETP."""
+"""The maximum size of a message received by ETP."""
 WINDOW: Final = 16
-"""Packets that we let a sender send at once."""
+"""The maximum number of packets granted in one clear-to-send."""
 _REPEATS_MAX: Final = 2
 _BYTES_MIN: Final = 9
 
 
 class Message(msgspec.Struct, frozen=True):
-    """One message, however many frames it took."""
+    """A reassembled J1939 message."""
 
     pgn: int
     source: int
     destination: int
     data: bytes
-    received_ns: int  # wall clock of its last frame
+    received_ns: int  # wall-clock time of its last frame
 
 
 class ReceiverCounts(msgspec.Struct):
-    """What happened to long messages since the start."""
+    """Counts of multi-packet messages by outcome, since startup."""
 
     received: int = 0
-    incomplete: int = 0  # a packet was missing, or the sender stopped or gave up
-    refused: int = 0  # too many at once, or too long
+    incomplete: int = 0  # a packet was missing, or the sender timed out or aborted
+    refused: int = 0  # too many concurrent transfers, or too long
 
 
 class _Reception(msgspec.Struct, kw_only=True):
     pgn: int
     size: int
-    most: int  # packets that the sender lets us ask for at once
+    most: int  # the sender's maximum packets per clear-to-send
     is_to_us: bool
     deadline_ns: int
     began_ns: int
     data: bytearray
     next: int = 1  # number of the next packet
-    offset: int = 0  # packets before those with the numbers that come now
-    end: int = 0  # last packet of those that we asked for
+    offset: int = 0  # ETP offset added to the sequence numbers
+    end: int = 0  # last packet number in the current window
     repeats: int = 0
 
 
 class Receiver:
-    """All messages that are being received. Appends what it answers to `outbox`."""
+    """The receiving side of TP and ETP. Response frames are appended to `outbox`."""
 
     def __init__(self, outbox: list[Frame]) -> None:
-        self.address: int | None = None  # ours
+        self.address: int | None = None  # the gateway's address
         self.counts = ReceiverCounts()
-        self.wake_ns: int | None = None  # nothing is due before it
+        self.wake_ns: int | None = None  # earliest possible deadline
         self._outbox = outbox
-        self._receptions: dict[tuple[int, int, bool], _Reception] = {}  # source, destination, is ETP
+        self._receptions: dict[tuple[int, int, bool], _Reception] = {}  # by (source, destination, is ETP)
 
     def __len__(self) -> int:
         return len(self._receptions)
 
     @property
     def most(self) -> int:
-        """How many there can be at once."""
+        """The maximum number of concurrent receptions."""
         return ADDRESS_MAX + 1 + CONNECTIONS_MAX
 
     def size_bytes(self) -> int:
-        """How much is kept of unfinished messages."""
+        """Return the number of bytes buffered for incomplete messages."""
         return sum(len(reception.data) for reception in self._receptions.values())
 
     def announced(
         self, control: Control, source: int, destination: int, now_ns: int, *, is_extended: bool = False
     ) -> None:
-        """A broadcast, or a request to send."""
+        """Handle a broadcast announcement (BAM) or a request-to-send."""
         if source > ADDRESS_MAX or source == self.address:
             return
         if (control.kind is Kind.BROADCAST) is not (destination == GLOBAL):
             return
         key = (source, destination, is_extended)
         is_to_us = destination == self.address
-        before = self._receptions.get(key)
-        if before is not None:
-            if before.pgn == control.pgn and before.next == 1 and now_ns - before.began_ns < TR_NS:
-                return  # heard twice
+        existing = self._receptions.get(key)
+        if existing is not None:
+            if existing.pgn == control.pgn and existing.next == 1 and now_ns - existing.began_ns < TR_NS:
+                return  # duplicate frame
             self._end(key, is_complete=False)
-        refusal = self._refusal(control, destination, is_extended=is_extended)
-        if refusal is not None:
+        rejection = self._refusal(control, destination, is_extended=is_extended)
+        if rejection is not None:
             self.counts.refused += 1
             if is_to_us:
                 self._answer(
-                    source, Control(kind=Kind.ABORT, pgn=control.pgn, reason=refusal), is_extended=is_extended
+                    source,
+                    Control(kind=Kind.ABORT, pgn=control.pgn, reason=rejection),
+                    is_extended=is_extended,
                 )
             return
         reception = _Reception(
@@ -138,7 +143,7 @@ class Receiver:
             self._ask(reception, source, now_ns, is_extended=is_extended)
 
     def offset(self, control: Control, source: int, destination: int, now_ns: int) -> None:
-        """ETP: the number of packets before those that follow."""
+        """Handle an ETP data packet offset, which gives the number of packets before the following ones."""
         key = (source, destination, True)
         reception = self._receptions.get(key)
         if reception is None or control.pgn != reception.pgn:
@@ -155,7 +160,7 @@ class Receiver:
     def packet(
         self, source: int, destination: int, data: bytes, now_ns: int, received_ns: int, *, is_extended: bool
     ) -> Message | None:
-        """One packet. Returns the message that it completes."""
+        """Handle a data packet, and return the message if it is now complete."""
         key = (source, destination, is_extended)
         reception = self._receptions.get(key)
         if reception is None or not data:
@@ -163,7 +168,7 @@ class Receiver:
         number = reception.offset + data[0]
         missing = min(PACKET_BYTES, reception.size - len(reception.data))
         if number < reception.next:
-            return None  # heard twice
+            return None  # duplicate frame
         if number > reception.next or len(data) <= missing:
             self._missed(key, reception, number, now_ns)
             return None
@@ -181,21 +186,21 @@ class Receiver:
         return None
 
     def aborted(self, pgn: int, source: int, destination: int, *, is_extended: bool) -> None:
-        """One of both ends has given up."""
+        """Drop a transfer that either end has aborted."""
         for key in ((source, destination, is_extended), (destination, source, is_extended)):
             reception = self._receptions.get(key)
             if reception is not None and reception.pgn == pgn:
                 self._end(key, is_complete=False)
 
     def on_deadline(self, now_ns: int) -> None:
-        """Drop messages whose next packet has not come."""
+        """Drop the transfers whose next packet has timed out."""
         for key, reception in [*self._receptions.items()]:
             if now_ns >= reception.deadline_ns:
                 self._give_up(key, reception, Reason.TIMEOUT)
-        self.wake_ns = min((one.deadline_ns for one in self._receptions.values()), default=None)
+        self.wake_ns = min((pending.deadline_ns for pending in self._receptions.values()), default=None)
 
     def clear(self) -> None:
-        """Forget everything: the bus was lost, or our address."""
+        """Drop all transfers, because the bus or the gateway's address was lost."""
         self.counts.incomplete += len(self._receptions)
         self._receptions.clear()
         self.wake_ns = None
@@ -217,7 +222,7 @@ class Receiver:
         source, destination, is_extended = key
         if destination == GLOBAL:
             self._end(key, is_complete=False)
-        elif reception.is_to_us and number >= reception.end:  # asked before, it would disturb the sender
+        elif reception.is_to_us and number >= reception.end:  # an earlier request would disturb the sender
             reception.repeats += 1
             if reception.repeats > _REPEATS_MAX:
                 self._give_up(key, reception, Reason.RETRANSMISSIONS)

@@ -35,23 +35,28 @@ from drivers.can.wire.j1939.identifier import (
 from gateway.core.transfer_time import transfer_ns
 
 WAITING_MAX: Final = 64
-"""Messages that wait for an earlier one to the same node."""
+"""The maximum number of messages queued behind earlier ones to the same destination."""
 LONG_MESSAGE_BYTES_MAX: Final = ((1 << 24) - 1) * PACKET_BYTES
 WINDOW: Final = 16
-"""Packets that a receiver may ask for at once."""
+"""The maximum number of packets that a receiver may request at once."""
 _DOUBT_NS: Final = 100_000_000
-"""A clear-to-send that comes twice within this time is answered again only if nothing else follows."""
+"""A clear-to-send repeated within this time may be a duplicate frame, so it is served only if nothing else
+follows.
+"""
 
 
 class Sent(msgspec.Struct, frozen=True):
-    """A message has left. `is_confirmed`: its receiver has all of it."""
+    """The outcome of a message that was sent.
+
+    `is_confirmed` is set if the receiver acknowledged all of it.
+    """
 
     number: int
     is_confirmed: bool
 
 
 class NotSent(msgspec.Struct, frozen=True):
-    """A message did not arrive."""
+    """The outcome of a message that could not be delivered."""
 
     number: int
     reason: str
@@ -62,9 +67,9 @@ Outcome = Sent | NotSent
 
 class _State(enum.Enum):
     BROADCASTING = 0
-    ASKING = 1  # a clear-to-send is due
-    HELD = 2  # the receiver said: not yet
-    ANSWER_DUE = 3  # packets were sent
+    ASKING = 1  # waiting for clear-to-send
+    HELD = 2  # the receiver asked to hold
+    ANSWER_DUE = 3  # packets sent, waiting for a response
 
 
 class _Transmission(msgspec.Struct, kw_only=True):
@@ -74,20 +79,20 @@ class _Transmission(msgspec.Struct, kw_only=True):
     data: bytes
     is_extended: bool
     state: _State = _State.ASKING
-    sent: int = 0  # packets so far
-    first: int = 0  # of the last clear-to-send
-    cleared_ns: int = 0  # when that came
-    again: int = 0  # packets that it asked for, if the same one came twice
+    sent: int = 0  # packets sent so far
+    first: int = 0  # first packet of the last clear-to-send
+    cleared_ns: int = 0  # when that clear-to-send arrived
+    again: int = 0  # packets requested by a repeated clear-to-send
     deadline_ns: int = 0
-    limit_ns: int = 0  # for the whole transfer: a receiver can hold it, or ask again, without end
+    limit_ns: int = 0  # overall deadline, since a receiver can hold or re-request forever
 
 
 class Sender:
-    """All messages that are being sent: one broadcast, and one message to each node, at once."""
+    """The sending side of TP and ETP. Runs one broadcast and one transfer per destination at a time."""
 
     def __init__(self, outbox: list[Frame]) -> None:
-        self.address: int | None = None  # ours
-        self.unexpected = 0  # answers to nothing
+        self.address: int | None = None  # the gateway's address
+        self.unexpected = 0  # responses that match no transfer
         self._outbox = outbox
         self._number = 0
         self._active: dict[int, _Transmission] = {}  # by destination
@@ -97,13 +102,13 @@ class Sender:
         return len(self._active) + len(self._waiting)
 
     def is_busy(self, destination: int) -> bool:
-        """Whether a long message to this node, or to all, is on its way."""
+        """Return whether a multi-packet transfer to this destination is in progress."""
         return destination in self._active
 
     def send(
         self, pgn: int, data: bytes, *, destination: int = GLOBAL, priority: int = PRIORITY, now_ns: int
     ) -> tuple[int, list[Outcome]]:
-        """Begin to send; returns the message's number, and its outcome if that is known at once."""
+        """Start sending a message. Return its number, and its outcome if that is known immediately."""
         self._number += 1
         if self.address is None:
             return self._number, [NotSent(self._number, "the gateway has no address on the bus")]
@@ -114,9 +119,9 @@ class Sender:
         is_extended = len(data) > MESSAGE_BYTES_MAX
         if len(data) > LONG_MESSAGE_BYTES_MAX or (is_extended and destination == GLOBAL):
             most = MESSAGE_BYTES_MAX if destination == GLOBAL else LONG_MESSAGE_BYTES_MAX
-            return self._number, [NotSent(self._number, f"{len(data)} bytes, at most {most} are possible")]
+            return self._number, [NotSent(self._number, f"{len(data)} bytes, but the maximum is {most}")]
         if len(self._waiting) >= WAITING_MAX:
-            return self._number, [NotSent(self._number, f"{WAITING_MAX} messages wait already")]
+            return self._number, [NotSent(self._number, f"{WAITING_MAX} messages are already queued")]
         message = _Transmission(
             number=self._number, pgn=pgn, destination=destination, data=data, is_extended=is_extended
         )
@@ -127,14 +132,14 @@ class Sender:
         return self._number, []
 
     def withdraw(self, number: int) -> bool:
-        """Do not send a message any more; False if it is on its way already."""
+        """Remove a message from the queue. Return False if its transfer has already started."""
         waiting = next((message for message in self._waiting if message.number == number), None)
         if waiting is not None:
             self._waiting.remove(waiting)
         return waiting is not None
 
     def control(self, control: Control, source: int, now_ns: int, *, is_extended: bool) -> list[Outcome]:
-        """An answer to us."""
+        """Handle a control message addressed to the gateway."""
         message = self._active.get(source)
         if message is None or message.pgn != control.pgn or message.is_extended is not is_extended:
             self.unexpected += control.kind is not Kind.ABORT
@@ -143,19 +148,19 @@ class Sender:
             return self._cleared(message, control, now_ns)
         if control.kind is Kind.END_OF_MESSAGE:
             if message.sent < packets_of(len(message.data)):
-                return self._abort(message, Reason.OTHER, "confirmed a part as the whole", now_ns)
+                return self._abort(message, Reason.OTHER, "acknowledged an incomplete message", now_ns)
             return self._end(message, Sent(message.number, is_confirmed=True), now_ns)
         if control.kind is Kind.ABORT:
-            reason = f"the device ended the transfer: {reason_text(control.reason)}"
+            reason = f"the device aborted the transfer: {reason_text(control.reason)}"
             return self._end(message, NotSent(message.number, reason), now_ns)
         return []
 
     def deadline_ns(self) -> int | None:
-        """When `on_deadline` is due."""
+        """Return when `on_deadline` must next be called, or None."""
         return min((message.deadline_ns for message in self._active.values()), default=None)
 
     def on_deadline(self, now_ns: int) -> list[Outcome]:
-        """Send the next packet of a broadcast, and give up where no answer came."""
+        """Send the next packet of a broadcast, and abort transfers whose response has timed out."""
         outcomes: list[Outcome] = []
         for message in [*self._active.values()]:
             if now_ns < message.deadline_ns:
@@ -168,11 +173,11 @@ class Sender:
             elif message.again:
                 self._packets(message, message.first, message.again, now_ns)
             else:
-                outcomes += self._abort(message, Reason.TIMEOUT, "did not answer", now_ns)
+                outcomes += self._abort(message, Reason.TIMEOUT, "did not respond", now_ns)
         return outcomes
 
     def clear(self, reason: str) -> list[Outcome]:
-        """Give up everything without a frame: the bus was lost, or our address."""
+        """Fail all messages without sending an abort, because the bus or the gateway's address was lost."""
         messages = [*self._active.values(), *self._waiting]
         self._active.clear()
         self._waiting.clear()
@@ -191,20 +196,19 @@ class Sender:
 
     def _cleared(self, message: _Transmission, control: Control, now_ns: int) -> list[Outcome]:
         if message.destination != GLOBAL and now_ns >= message.limit_ns:
-            return self._abort(message, Reason.TIMEOUT, "did not take the whole message in time", now_ns)
+            return self._abort(message, Reason.TIMEOUT, "did not accept the complete message in time", now_ns)
         packets = min(control.packets, WINDOW, packets_of(len(message.data)) - control.first + 1)
         if control.packets == 0:
             message.state, message.deadline_ns, message.again = _State.HELD, now_ns + T4_NS, 0
         elif control.first < 1 or packets < 1 or control.first > message.sent + 1:
-            return self._abort(
-                message, Reason.OTHER, "asked for a packet that the message does not have", now_ns
-            )
+            return self._abort(message, Reason.OTHER, "requested an invalid packet number", now_ns)
         elif (
             message.state is _State.ANSWER_DUE
             and control.first == message.first
             and now_ns < message.cleared_ns + _DOUBT_NS
         ):
-            # Some adapters give it twice. A receiver that lost packets asks the same, so look what follows.
+            # Some adapters deliver the frame twice, but a receiver that lost packets sends the same request.
+            # Wait to see what follows.
             message.again, message.deadline_ns = packets, now_ns + _DOUBT_NS
         else:
             self._packets(message, control.first, packets, now_ns)
@@ -220,8 +224,8 @@ class Sender:
         message.again, message.deadline_ns = 0, now_ns + T3_NS
 
     def _packet(self, message: _Transmission, number: int, *, offset: int = 0) -> None:
-        begin = (number - 1) * PACKET_BYTES
-        data = message.data[begin : begin + PACKET_BYTES].ljust(PACKET_BYTES, b"\xff")
+        start = (number - 1) * PACKET_BYTES
+        data = message.data[start : start + PACKET_BYTES].ljust(PACKET_BYTES, b"\xff")
         self._put(
             message,
             EXTENDED_DATA if message.is_extended else TRANSPORT_DATA,
@@ -238,9 +242,9 @@ class Sender:
             identifier = join(pgn, source=self.address, destination=message.destination, priority=7)
             self._outbox.append((identifier, data, 0))
 
-    def _abort(self, message: _Transmission, reason: Reason, why: str, now_ns: int) -> list[Outcome]:
+    def _abort(self, message: _Transmission, reason: Reason, description: str, now_ns: int) -> list[Outcome]:
         self._say(message, Control(kind=Kind.ABORT, pgn=message.pgn, reason=reason))
-        return self._end(message, NotSent(message.number, f"the device {why}"), now_ns)
+        return self._end(message, NotSent(message.number, f"the device {description}"), now_ns)
 
     def _end(self, message: _Transmission, outcome: Outcome, now_ns: int) -> list[Outcome]:
         del self._active[message.destination]

@@ -1,4 +1,4 @@
-"""Long messages in both directions: one end of TP and ETP, with its receiver and its sender."""
+"""One endpoint of the J1939 transport protocols (TP and ETP), combining a receiver and a sender."""
 
 from __future__ import annotations
 
@@ -20,11 +20,14 @@ from drivers.can.wire.j1939.sending import Outcome, Sender
 
 DATA: Final = frozenset({TRANSPORT_DATA, EXTENDED_DATA})
 PGNS: Final = DATA | {TRANSPORT_CONTROL, EXTENDED_CONTROL}
-"""PGNs whose frames belong to `Transport.receive`."""
+"""The PGNs whose frames must be passed to `Transport.receive`."""
 
 
 class Transport:
-    """Frames with these PGNs in, messages and outcomes out. Without an address it only listens."""
+    """Turns transport frames into received messages and send outcomes.
+
+    Without an address, it only listens.
+    """
 
     def __init__(self) -> None:
         self._outbox: list[Frame] = []
@@ -32,7 +35,7 @@ class Transport:
         self.sender = Sender(self._outbox)
 
     def set_address(self, address: int | None) -> list[Outcome]:
-        """Our address; None without one. What was under way with another one has failed."""
+        """Set the gateway's address, or None. If it changes, all transfers in progress fail."""
         if address == self.sender.address:
             return []
         outcomes = self.sender.clear("the gateway's address on the bus has changed")
@@ -41,10 +44,10 @@ class Transport:
         return outcomes
 
     def receive(self, header: Header, data: bytes, now_ns: int, received_ns: int) -> list[Message | Outcome]:
-        """One frame of another node."""
+        """Handle a transport frame from another node. Return any completed messages and send outcomes."""
         pgn, source, destination = header.pgn, header.source, header.destination
         if source == self.sender.address:
-            return []  # an echo of our own
+            return []  # echo of our own frame
         is_extended = pgn in (EXTENDED_CONTROL, EXTENDED_DATA)
         if pgn in DATA:
             message = self.receiver.packet(
@@ -68,16 +71,16 @@ class Transport:
     def send(
         self, pgn: int, data: bytes, *, destination: int = GLOBAL, priority: int = PRIORITY, now_ns: int
     ) -> tuple[int, list[Outcome]]:
-        """As `Sender.send`."""
+        """Start sending a message. See `Sender.send`."""
         return self.sender.send(pgn, data, destination=destination, priority=priority, now_ns=now_ns)
 
     @property
     def has_frames(self) -> bool:
-        """Whether there is anything to send."""
+        """Whether any frames are waiting to be sent."""
         return bool(self._outbox)
 
     def to_send(self) -> list[Frame]:
-        """Frames to send now, in order. Each is returned once."""
+        """Return and clear the frames that are waiting to be sent, in order."""
         if not self._outbox:
             return []
         frames = [*self._outbox]
@@ -85,20 +88,20 @@ class Transport:
         return frames
 
     def deadline_ns(self) -> int | None:
-        """When `on_deadline` is due; None for never."""
+        """Return when `on_deadline` must next be called, or None."""
         receiver, sender = self.receiver.wake_ns, self.sender.deadline_ns()
         if receiver is None or sender is None:
             return receiver if sender is None else sender
         return min(receiver, sender)
 
     def on_deadline(self, now_ns: int) -> list[Outcome]:
-        """Called at this time."""
+        """Run the timers of the receiver and sender, and return any send outcomes."""
         if self.receiver.wake_ns is not None and now_ns >= self.receiver.wake_ns:
             self.receiver.on_deadline(now_ns)
         return self.sender.on_deadline(now_ns)
 
     def lost(self) -> list[Outcome]:
-        """The bus is down."""
+        """Fail all transfers because the bus is down."""
         self._outbox.clear()
         self.receiver.clear()
         return self.sender.clear("the bus is down")

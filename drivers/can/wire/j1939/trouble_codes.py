@@ -1,4 +1,4 @@
-"""Faults that a node reports (DM1, DM2; J1939-73 §5.7): lamps and diagnostic trouble codes."""
+"""Parses and encodes DM1 and DM2 fault reports: lamps and diagnostic trouble codes (J1939-73 §5.7)."""
 
 from __future__ import annotations
 
@@ -8,14 +8,17 @@ from typing import Final, Literal
 import msgspec
 
 SpnVersion = Literal[1, 2, 3, 4]
-"""How a code has its SPN. New devices use 4, and say so; the others only their manual tells apart."""
+"""The SPN conversion method.
+
+Newer devices use version 4 and indicate it; for versions 1 to 3, only the manual tells which applies.
+"""
 
 SPN_MAX: Final = (1 << 19) - 1
 NOT_AVAILABLE: Final = 0xFFFF_FFFF
 COUNT_UNKNOWN: Final = 127
 
 LAMPS: Final[dict[str, int]] = {"malfunction": 6, "red_stop": 4, "amber_warning": 2, "protect": 0}
-"""Lowest of the two bits of each lamp."""
+"""The position of each lamp's two-bit field."""
 
 FAILURE_MODES: Final[tuple[str, ...]] = (
     "above normal, most severe",
@@ -41,48 +44,49 @@ FAILURE_MODES: Final[tuple[str, ...]] = (
     "drifted high",
     "drifted low",
 )
-"""By FMI, in our words."""
+"""A short description of each failure mode, indexed by FMI."""
 CONDITION_EXISTS: Final = 31
 
 
 class TroubleCode(msgspec.Struct, frozen=True, order=True):
-    """One fault. `is_old`: its SPN has one of the versions 1 to 3."""
+    """A diagnostic trouble code. `is_old` is set if its SPN uses conversion version 1 to 3."""
 
     spn: int
     fmi: int
-    count: int | None = None  # occurrences; None if the node does not count
+    count: int | None = None  # occurrence count; None if the node does not count
     is_old: bool = False
 
     @property
     def key(self) -> tuple[int, int]:
-        """What tells two faults of a node apart."""
+        """The (SPN, FMI) pair that identifies a fault within a node."""
         return self.spn, self.fmi
 
 
 class FaultReport(msgspec.Struct, frozen=True):
-    """One DM1 or DM2. Lamps: off, on, slow flash or fast flash; None where the node does not say."""
+    """A DM1 or DM2 message. Each lamp is off, on, slow flash or fast flash, or None if not available."""
 
     lamps: dict[str, str | None]
     codes: tuple[TroubleCode, ...]
 
 
 def failure_mode(fmi: int) -> str:
-    """The FMI in words."""
+    """Return the description of an FMI."""
     if fmi == CONDITION_EXISTS:
         return "condition exists"
     return FAILURE_MODES[fmi] if fmi < len(FAILURE_MODES) else "reserved"
 
 
 def parse(data: bytes, *, old_version: SpnVersion = 3) -> FaultReport | None:
-    """A report; None if it is too short. `old_version`: of SPNs in codes that do not have version 4.
+    """Parse a DM1 or DM2 message, or return None if it is too short.
 
-    Codes of zeros or of ones say that there is no fault.
+    `old_version` is the SPN conversion for codes that are not version 4. All-zero and all-one codes mean "no
+    fault".
     """
     if len(data) < 6:
         return None
     codes: dict[tuple[int, int], TroubleCode] = {}
-    for begin in range(2, len(data) - 3, 4):
-        code = _code(data[begin : begin + 4], old_version)
+    for offset in range(2, len(data) - 3, 4):
+        code = _code(data[offset : offset + 4], old_version)
         if code is not None:
             codes.setdefault(code.key, code)
     lamps = {name: _lamp(data[0] >> shift & 3, data[1] >> shift & 3) for name, shift in LAMPS.items()}
@@ -90,13 +94,13 @@ def parse(data: bytes, *, old_version: SpnVersion = 3) -> FaultReport | None:
 
 
 def encode(codes: Sequence[TroubleCode], *, lamps: dict[str, str] | None = None) -> bytes:
-    """The message of a node with these faults, in version 4. Lamps that are not named are off."""
+    """Encode a DM1 or DM2 message with version 4 SPNs. Lamps that are not in `lamps` are off."""
     state, flash = 0, 0xFF
-    for name, word in (lamps or {}).items():
+    for name, lamp_state in (lamps or {}).items():
         shift = LAMPS[name]
-        state |= (word != "off") << shift
-        if word in _FLASHES:
-            flash = flash & ~(3 << shift) | _FLASHES.index(word) << shift
+        state |= (lamp_state != "off") << shift
+        if lamp_state in _FLASHES:
+            flash = flash & ~(3 << shift) | _FLASHES.index(lamp_state) << shift
     data = bytearray((state, flash))
     for code in codes:
         count = COUNT_UNKNOWN if code.count is None else min(code.count, COUNT_UNKNOWN - 1)
